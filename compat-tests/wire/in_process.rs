@@ -12,8 +12,8 @@ use kafka_protocol::messages::{
 };
 use ottla::api::principal::Principal;
 use ottla::client::{
-    ClientError, CommittedOffset, Destination, IdempotentProducer, KafkaClient, RetryPolicy, TopicPlan, Visible,
-    produce_request,
+    ClientError, CommittedOffset, Destination, IdempotentProducer, KafkaClient, RetryPolicy, TopicPlan,
+    Visible as IsolationLevel, produce_request,
 };
 use ottla::error::ErrorCode;
 use ottla::ids::BrokerId;
@@ -129,7 +129,8 @@ async fn values(client: &KafkaClient, partition: i32) -> Result<Vec<String>, Cli
     let (mut at, end) = client.ends("t", partition).await?;
     let mut values = Vec::new();
     while at < end {
-        let (batches, next) = client.fetch("t", partition, at, Visible::Committed).await?.unwrap().data(at).unwrap();
+        let (batches, next) =
+            client.fetch("t", partition, at, IsolationLevel::Committed).await?.unwrap().data(at).unwrap();
         let found = batches.iter().flat_map(|(_, batch)| records(batch).unwrap());
         values.extend(found.map(|record| String::from_utf8(record.value.unwrap().to_vec()).unwrap()));
         at = next;

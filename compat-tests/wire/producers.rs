@@ -9,7 +9,7 @@ use crate::broker::Broker;
 use crate::client::Client;
 
 /// How many batches of a producer are remembered.
-const BATCHES_KEPT: i32 = 5;
+const BATCHES_RETAINED: i32 = 5;
 
 /// A producer of one partition.
 struct Producer {
@@ -55,10 +55,10 @@ fn producers_in_disuse_are_forgotten() {
 fn a_duplicate_of_the_last_batches_is_told_the_same_again() {
     let broker = Broker::start();
     let mut producer = Producer::new(&broker);
-    for place in 0..BATCHES_KEPT {
+    for place in 0..BATCHES_RETAINED {
         assert_eq!(producer.send(2 * place, 2), (code::NONE, i64::from(2 * place)));
     }
-    for place in 0..BATCHES_KEPT {
+    for place in 0..BATCHES_RETAINED {
         assert_eq!(producer.send(2 * place, 2), (code::NONE, i64::from(2 * place)), "the {place}. again");
     }
     assert_eq!(producer.end(), 10, "nothing was written twice");

@@ -23,7 +23,7 @@ pub const BALANCE_ONCE_FACTOR: &str = "ottla.balance.once.replication.factor";
 pub const BALANCE_THROTTLE: &str = "ottla.balance.throttle.bytes.per.second";
 
 /// The maximum number of planned moves listed in a response.
-pub const MOVES_NAMED_MAX: usize = 100_000;
+pub const MOVES_LISTED_MAX: usize = 100_000;
 
 /// Requests the current balancing plan, or previews the plan that additional operations would produce.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
@@ -71,7 +71,7 @@ pub struct BalancingReport {
     pub replicas_left: usize,
     pub bytes_left: u64,
     /// What the plan cannot do.
-    pub obstacles: Vec<Obstacle>,
+    pub obstacles: Vec<ReassignmentBlocker>,
     /// Topics that a user reassigned while balancing was enabled. They are not moved until the next run is started.
     pub pinned_topics: Vec<String>,
 }
@@ -117,7 +117,7 @@ pub struct PartitionMove {
 /// A reason why some partitions cannot be moved.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Obstacle {
+pub struct ReassignmentBlocker {
     /// `brokers`, `racks`, `room`, `offline` or `reassigning`.
     pub kind: String,
     /// The broker that keeps the replicas; `None` for replicas that cannot be added.

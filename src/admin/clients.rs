@@ -60,7 +60,7 @@ pub struct ConnectedClient {
     pub throttled_ms: u64,
     /// The API versions that the client has used, by API name.
     pub api_versions: BTreeMap<String, BTreeSet<i16>>,
-    pub topics: BTreeMap<String, ClientTopicUse>,
+    pub topics: BTreeMap<String, ClientTopicUsage>,
     /// True if `topics` is incomplete because of a limit.
     pub has_more_topics: bool,
     pub groups: BTreeSet<String>,
@@ -80,7 +80,7 @@ pub struct ClientChannel {
 /// What a client has done with a topic.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct ClientTopicUse {
+pub struct ClientTopicUsage {
     pub written_bytes: u64,
     /// `None` if the client has not written to the topic.
     pub last_write_ms: Option<i64>,
@@ -158,11 +158,11 @@ mod tests {
             topics: [("t".to_owned(), used)].into(),
             ..Default::default()
         };
-        let writes = ClientTopicUse { written_bytes: 7, last_write_ms: Some(9), is_read: false };
-        let reads = ClientTopicUse { is_read: true, ..Default::default() };
+        let writes = ClientTopicUsage { written_bytes: 7, last_write_ms: Some(9), is_read: false };
+        let reads = ClientTopicUsage { is_read: true, ..Default::default() };
         let parts = [("b", 1, 5, writes), ("a", 1, 1, reads), ("b", 2, 3, reads), ("b", 1, 4, reads)];
         let joined = ConnectedClient::joined(parts.map(|(id, node, since, used)| part(id, node, since, used)).into());
-        let both = part("b", 1, 3, ClientTopicUse { is_read: true, ..writes });
+        let both = part("b", 1, 3, ClientTopicUsage { is_read: true, ..writes });
         let both = ConnectedClient { connections: [(1, 2), (2, 1)].into(), requests: 6, ..both };
         assert_eq!(joined, [part("a", 1, 1, reads), both]);
     }

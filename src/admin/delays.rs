@@ -13,7 +13,7 @@ const RECENT_LOSSES_MS: i64 = 86_400_000;
 /// The limit of [`ShareRetries::failed_ranges`].
 pub const FAILED_RANGES_MAX: usize = 10;
 /// Adjacent records are merged into one range if they fail within this time.
-const JOINED_FAILURES_MS: u64 = 600_000;
+const FAILURE_MERGE_WINDOW_MS: u64 = 600_000;
 
 /// Requests the state of the partitions of a delay topic that a broker leads.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -248,7 +248,7 @@ impl ShareRetries {
             known.topic == range.topic
                 && known.partition == range.partition
                 && known.last.checked_add(1) == Some(range.first)
-                && known.at_ms.abs_diff(range.at_ms) < JOINED_FAILURES_MS
+                && known.at_ms.abs_diff(range.at_ms) < FAILURE_MERGE_WINDOW_MS
         };
         if let Some(place) = self.failed_ranges.iter().position(precedes) {
             range.first = self.failed_ranges.remove(place).first;

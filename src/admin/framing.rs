@@ -10,14 +10,14 @@ pub const ADMIN_API: i16 = 1001;
 
 /// ApiVersions advertises the API only to clients with this software name, so that all other clients see only Kafka's
 /// APIs.
-pub const INQUIRING_SOFTWARE: &str = "ottla";
+pub const ADMIN_SOFTWARE_NAME: &str = "ottla";
 
 /// The maximum size of a request. The next constant is the maximum size of a response.
 pub const REQUEST_BYTES_MAX: usize = 4 << 20;
 pub const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 /// Builds the body of a request.
-pub fn join_request(name: &str, json: &[u8]) -> Vec<u8> {
+pub fn encode_request_body(name: &str, json: &[u8]) -> Vec<u8> {
     [name.as_bytes(), b"\n", json].concat()
 }
 
@@ -55,7 +55,7 @@ mod tests {
 
     #[test]
     fn bodies_read_back_and_short_ones_do_not() {
-        assert_eq!(split_request(&join_request("clients", b"{\n}")), Some(("clients", &b"{\n}"[..])));
+        assert_eq!(split_request(&encode_request_body("clients", b"{\n}")), Some(("clients", &b"{\n}"[..])));
         assert_eq!((split_request(b"clients"), split_request(b"\xff\n{}")), (None, None));
         let head = ResponseHead { throttle_time_ms: 300, error_code: 31 };
         assert_eq!(head.to_bytes(), [0, 0, 1, 44, 0, 31]);

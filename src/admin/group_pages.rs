@@ -10,7 +10,7 @@ use crate::AdminRequest;
 use crate::groups::{CoordinatedGroups, GroupOverview, LagTrend};
 
 /// The labels of the group problems that need attention. Filters match these labels.
-pub const GROUP_TROUBLES: [&str; 4] = ["losing records", "stalled", "falling behind", "rebalancing"];
+pub const GROUP_PROBLEMS: [&str; 4] = ["losing records", "stalled", "falling behind", "rebalancing"];
 /// JSON may need six bytes for each byte of a name, and the result must fit within the response size limit.
 const PAGE_BYTES_MAX: usize = 10 << 20;
 /// The size charged for a row in addition to its names: one sixth of the JSON size of its fields.
@@ -71,7 +71,7 @@ pub struct GroupCounts {
     pub matching: usize,
     /// Groups that use a topic, and whose trend is unknown.
     pub without_trend: usize,
-    /// In the order of [`GROUP_TROUBLES`].
+    /// In the order of [`GROUP_PROBLEMS`].
     pub troubled: [usize; 4],
 }
 
@@ -147,12 +147,12 @@ impl GroupPage {
 
 impl GroupCounts {
     fn of(group: &GroupOverview, words: &[&str]) -> GroupCounts {
-        let text = if words.is_empty() { String::new() } else { searched_text(group) };
+        let text = if words.is_empty() { String::new() } else { searchable_text(group) };
         GroupCounts {
             all: 1,
             matching: words.iter().all(|word| text.contains(word)).into(),
             without_trend: (group.lag.trend == LagTrend::Unknown && group.topic_count > 0).into(),
-            troubled: troubles(group).map(usize::from),
+            troubled: problem_flags(group).map(usize::from),
         }
     }
 
@@ -177,17 +177,17 @@ pub fn type_name(group: &GroupOverview) -> String {
     }
 }
 
-/// Which problems the group has, in the order of [`GROUP_TROUBLES`].
-fn troubles(group: &GroupOverview) -> [bool; 4] {
+/// Which problems the group has, in the order of [`GROUP_PROBLEMS`].
+fn problem_flags(group: &GroupOverview) -> [bool; 4] {
     let trend = group.lag.trend;
     [group.lag.lost > 0, trend == LagTrend::Stalled, trend == LagTrend::Growing, is_rebalancing(&group.state)]
 }
 
-fn searched_text(group: &GroupOverview) -> String {
+fn searchable_text(group: &GroupOverview) -> String {
     let kind = type_name(group);
     let mut words = vec![group.group.as_str(), &kind, &group.state, group.lag.trend.name()];
     words.extend(group.topics.iter().map(String::as_str));
-    words.extend(GROUP_TROUBLES.into_iter().zip(troubles(group)).filter_map(|(word, has)| has.then_some(word)));
+    words.extend(GROUP_PROBLEMS.into_iter().zip(problem_flags(group)).filter_map(|(word, has)| has.then_some(word)));
     words.join(" ").to_lowercase()
 }
 

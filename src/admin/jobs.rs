@@ -109,7 +109,7 @@ pub struct JobDetails {
     pub salt: String,
     pub hashes: Vec<String>,
     /// Records are erased below these end offsets, and in all earlier leader epochs.
-    pub ends: Vec<JobEnd>,
+    pub ends: Vec<JobEndOffset>,
     /// The nodes that have completed their part, by ID.
     pub nodes: Vec<(i32, JobWork)>,
     /// The registered brokers that have not completed their part. The flag is true if the broker is fenced, and
@@ -125,7 +125,7 @@ pub struct JobDetails {
 
 /// The end of a partition when an erasure was requested.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct JobEnd {
+pub struct JobEndOffset {
     pub partition: PartitionIndex,
     pub end: Offset,
     pub epoch: LeaderEpoch,
@@ -150,28 +150,28 @@ pub struct JobWork {
 
 /// Requests the end offsets of the partitions of a topic that a broker leads. Requires Describe on the topic.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct LedEndsRequest {
+pub struct LeaderEndOffsetsRequest {
     pub topic_id: String,
 }
 
-impl AdminRequest for LedEndsRequest {
+impl AdminRequest for LeaderEndOffsetsRequest {
     const NAME: &'static str = "led-ends";
-    type Answer = Vec<JobEnd>;
+    type Answer = Vec<JobEndOffset>;
 }
 
 /// Requests a broker's encryption status. Requires Describe on the cluster.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
-pub struct KeysRequest {}
+pub struct EncryptionStatusRequest {}
 
-impl AdminRequest for KeysRequest {
+impl AdminRequest for EncryptionStatusRequest {
     const NAME: &'static str = "keys";
-    type Answer = NodeKeys;
+    type Answer = NodeEncryptionStatus;
 }
 
 /// One broker's response.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct NodeKeys {
+pub struct NodeEncryptionStatus {
     /// The fingerprint of the current root key; empty without one.
     pub root: String,
     /// The encrypted topics with a log here that the client may describe, by name.

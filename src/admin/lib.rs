@@ -52,15 +52,15 @@ pub trait AdminRequest: Serialize + DeserializeOwned + Send + Sync {
 
 /// The responses of all brokers to one request.
 #[derive(Clone, Debug)]
-pub struct Gathered<T> {
+pub struct BrokerResponses<T> {
     /// Sorted by ascending broker ID.
     pub answers: Vec<(i32, T)>,
-    pub silent: Vec<SilentNode>,
+    pub silent: Vec<UnresponsiveNode>,
 }
 
 /// A node whose response is missing.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct SilentNode {
+pub struct UnresponsiveNode {
     pub node: i32,
     pub why: String,
 }

@@ -8,7 +8,7 @@ use ottla_base::ids::{Offset, PartitionIndex};
 
 /// The kinds of problem, most severe first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum MirrorTrouble {
+pub enum MirrorProblemKind {
     /// Records reached the source after a cutover that was not forced.
     Late,
     Failed,
@@ -21,7 +21,7 @@ pub enum MirrorTrouble {
 /// A problem with one partition.
 #[derive(Clone, Debug)]
 pub struct MirrorFinding<'a> {
-    pub trouble: MirrorTrouble,
+    pub trouble: MirrorProblemKind,
     pub topic: &'a str,
     pub partition: PartitionIndex,
     /// The message, without its final full stop.
@@ -45,7 +45,7 @@ impl MirroredTopicStatus {
             (Some(_), _) if of.stop_offset < Some(0) && self.is_forced => {
                 let end = of.late_end.unwrap_or_default();
                 (
-                    MirrorTrouble::LeftBehind,
+                    MirrorProblemKind::LeftBehind,
                     format!(
                         "records may be missing because the partition had no leader during the forced cutover. The \
                          partition's end offset at the source is {end}"
@@ -53,20 +53,20 @@ impl MirroredTopicStatus {
                 )
             }
             (Some(late), _) if self.is_forced => (
-                MirrorTrouble::LeftBehind,
+                MirrorProblemKind::LeftBehind,
                 format!("the forced cutover left {} uncopied at the source", offsets_text(&late)),
             ),
             (Some(late), _) => {
                 let late = offsets_text(&late);
                 (
-                    MirrorTrouble::Late,
+                    MirrorProblemKind::Late,
                     format!("{late} reached the source after the cutover and will not be copied to this cluster"),
                 )
             }
-            (None, Some(failure)) => (MirrorTrouble::Failed, failure.trim_end_matches('.').to_owned()),
+            (None, Some(failure)) => (MirrorProblemKind::Failed, failure.trim_end_matches('.').to_owned()),
             (None, None) => {
                 let error = of.progress.as_ref()?.error.as_ref()?;
-                (MirrorTrouble::Unfetched, format!("the last fetch failed: {error}"))
+                (MirrorProblemKind::Unfetched, format!("the last fetch failed: {error}"))
             }
         };
         Some(MirrorFinding { trouble, topic: &self.name, partition: of.partition, text })

@@ -11,9 +11,9 @@ use ottla_base::ids::{Offset, WallMillis};
 pub const HISTORY_STEP_MS: i64 = 10_000;
 /// One hour of history.
 pub const HISTORY_POINTS_MAX: usize = 360;
-/// The maximum number of partitions that a [`TroubledPartitions`] lists, each from a different topic. The rest are only
-/// counted.
-const PARTITIONS_NAMED_MAX: usize = 5;
+/// The maximum number of partitions that a [`UnhealthyPartitions`] lists, each from a different topic. The rest are
+/// only counted.
+const PARTITIONS_LISTED_MAX: usize = 5;
 
 /// Requests a node's status.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
@@ -55,7 +55,7 @@ pub struct NodeReport {
     pub own: NodeDiagnostics,
     /// Oldest first.
     pub history: Vec<HistoryPoint>,
-    pub cluster: ClusterSurvey,
+    pub cluster: ClusterSummary,
     /// `None` while the node knows of no leader that a majority of voters responds to.
     pub quorum: Option<QuorumDiagnostics>,
     /// The voters of the last quorum that the node knew of.
@@ -134,23 +134,23 @@ pub struct HistoryPoint {
 /// A summary of the brokers and partitions in the metadata.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct ClusterSurvey {
+pub struct ClusterSummary {
     /// Of two surveys, the one with the higher offset is the newer.
     pub metadata_offset: Offset,
-    pub brokers: BTreeMap<i32, SurveyedBroker>,
+    pub brokers: BTreeMap<i32, BrokerSummary>,
     /// Excludes internal topics.
     pub topics: usize,
     pub partitions: usize,
     /// This field and the next two include internal topics. A partition is counted in the first category that applies.
-    pub offline: TroubledPartitions,
-    pub under_min_isr: TroubledPartitions,
-    pub under_replicated: TroubledPartitions,
+    pub offline: UnhealthyPartitions,
+    pub under_min_isr: UnhealthyPartitions,
+    pub under_replicated: UnhealthyPartitions,
 }
 
 /// A broker that is registered, or that partitions are assigned to.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct SurveyedBroker {
+pub struct BrokerSummary {
     pub address: Option<String>,
     pub rack: Option<String>,
     /// Also true if the broker is not registered.
@@ -163,17 +163,17 @@ pub struct SurveyedBroker {
 /// The partitions that have one kind of problem.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct TroubledPartitions {
+pub struct UnhealthyPartitions {
     pub count: usize,
     /// The brokers whose replicas are missing from these partitions, with the number of such replicas.
     pub missing: BTreeMap<i32, usize>,
-    pub named: Vec<TroubledPartition>,
+    pub named: Vec<UnhealthyPartition>,
 }
 
 /// One partition with a problem.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct TroubledPartition {
+pub struct UnhealthyPartition {
     pub topic: String,
     pub partition: i32,
     pub why: String,
@@ -205,7 +205,7 @@ pub struct QuorumMemberStatus {
     pub behind: Option<i64>,
 }
 
-impl TroubledPartitions {
+impl UnhealthyPartitions {
     /// Counts a partition, and lists it if it is the first of its topic.
     pub fn note(
         &mut self,
@@ -215,8 +215,8 @@ impl TroubledPartitions {
     ) {
         self.count += 1;
         missing.into_iter().for_each(|broker| *self.missing.entry(broker).or_default() += 1);
-        if self.named.len() < PARTITIONS_NAMED_MAX && self.named.last().is_none_or(|last| last.topic != topic) {
-            self.named.push(TroubledPartition { topic: topic.to_owned(), partition, why: why() });
+        if self.named.len() < PARTITIONS_LISTED_MAX && self.named.last().is_none_or(|last| last.topic != topic) {
+            self.named.push(UnhealthyPartition { topic: topic.to_owned(), partition, why: why() });
         }
     }
 }

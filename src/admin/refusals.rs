@@ -22,13 +22,13 @@ pub struct NodeRefusals {
     pub is_everybodys: bool,
     /// The number of refusals that did not fit in the table or were evicted from it.
     pub left_out: u64,
-    pub refusals: Vec<RefusedRequest>,
+    pub refusals: Vec<RejectedRequest>,
 }
 
 /// The refusals that have principal, client id, API, resource and error in common.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct RefusedRequest {
+pub struct RejectedRequest {
     /// Such as `User:alice`; empty for a client that has not authenticated.
     pub principal: String,
     pub client_id: String,

@@ -5,10 +5,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::AdminRequest;
 
-/// The maximum number of ineffective memberships listed in one response. `DORMANT_BYTES_MAX` limits the size of their
-/// names.
-pub const DORMANT_MAX: usize = 10_000;
-pub const DORMANT_BYTES_MAX: usize = 512 << 10;
+/// The maximum number of ineffective memberships listed in one response. `INEFFECTIVE_BYTES_MAX` limits the size of
+/// their names.
+pub const INEFFECTIVE_MAX: usize = 10_000;
+pub const INEFFECTIVE_BYTES_MAX: usize = 512 << 10;
 
 /// Requests the status of roles. Requires Describe on the cluster, and an authorizer.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]

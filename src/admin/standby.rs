@@ -23,11 +23,11 @@ impl AdminRequest for TakeoverRequest {
 #[serde(default)]
 pub struct Takeover {
     /// Includes topics that were copied from other clusters, which their IDs distinguish.
-    pub topics: Vec<TakenTopic>,
+    pub topics: Vec<CutOverTopic>,
     /// The source topic IDs of the topics that are being copied.
     pub following: Vec<u128>,
     /// Topics that were cut over and then deleted.
-    pub deleted: Vec<TakenTopic>,
+    pub deleted: Vec<CutOverTopic>,
     /// The ACLs, quotas and users that were copied, as the mirror records them.
     pub copies: Vec<String>,
 }
@@ -35,7 +35,7 @@ pub struct Takeover {
 /// A mirrored topic that has been cut over.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct TakenTopic {
+pub struct CutOverTopic {
     pub name: String,
     /// The topic's ID. `source_id` is the ID of the topic that it copied.
     pub id: u128,

@@ -18,7 +18,7 @@ const MATCH: i8 = 2;
 pub const NO_AUTHORIZER: &str = "No Authorizer is configured.";
 
 /// The numeric codes of an ACL or ACL filter in a request.
-pub struct AclNumbers {
+pub struct AclWireCodes {
     pub resource_type: i8,
     pub pattern_type: i8,
     pub operation: i8,
@@ -39,9 +39,9 @@ fn unusable(code: i8) -> &'static str {
 }
 
 /// Parses an ACL from a request.
-pub fn acl(numbers: &AclNumbers, name: &str, principal: &str, host: &str) -> Result<Acl, ApiError> {
+pub fn acl(numbers: &AclWireCodes, name: &str, principal: &str, host: &str) -> Result<Acl, ApiError> {
     let refused = |what: &str, code: i8| invalid(format!("Invalid {what} {}", unusable(code)));
-    let AclNumbers { resource_type, pattern_type, operation, permission } = *numbers;
+    let AclWireCodes { resource_type, pattern_type, operation, permission } = *numbers;
     Ok(Acl {
         pattern: ResourcePattern {
             resource_type: ResourceType::from_code(resource_type)
@@ -60,7 +60,7 @@ pub fn acl(numbers: &AclNumbers, name: &str, principal: &str, host: &str) -> Res
 
 /// Parses an ACL filter from a request.
 pub fn filter(
-    numbers: &AclNumbers,
+    numbers: &AclWireCodes,
     name: Option<&StrBytes>,
     principal: Option<&StrBytes>,
     host: Option<&StrBytes>,
@@ -71,7 +71,7 @@ pub fn filter(
             found => Ok(found),
         }
     }
-    let AclNumbers { resource_type, pattern_type, operation, permission } = *numbers;
+    let AclWireCodes { resource_type, pattern_type, operation, permission } = *numbers;
     let owned = |text: Option<&StrBytes>| text.map(ToString::to_string);
     Ok(AclFilter {
         resource_type: one(resource_type, ResourceType::from_code)?,
@@ -91,13 +91,13 @@ pub fn filter(
 mod tests {
     use super::*;
 
-    fn numbers(resource_type: i8, pattern_type: i8, operation: i8, permission: i8) -> AclNumbers {
-        AclNumbers { resource_type, pattern_type, operation, permission }
+    fn numbers(resource_type: i8, pattern_type: i8, operation: i8, permission: i8) -> AclWireCodes {
+        AclWireCodes { resource_type, pattern_type, operation, permission }
     }
 
     #[test]
     fn an_acl_is_about_something_definite() {
-        let refused = |given: AclNumbers| acl(&given, "t", "User:a", "*").unwrap_err().message;
+        let refused = |given: AclWireCodes| acl(&given, "t", "User:a", "*").unwrap_err().message;
         assert!(acl(&numbers(2, 3, 2, 3), "t", "User:a", "*").is_ok());
         assert_eq!(refused(numbers(1, 3, 3, 3)), "Invalid resourceType ANY");
         assert_eq!(refused(numbers(2, 2, 3, 3)), "Invalid patternType MATCH");

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use kafka_protocol::messages::incremental_alter_configs_request::AlterableConfig;
 
-use crate::config_changes::{broker_changes, changes, check_form};
+use crate::config_changes::{broker_changes, changes, check_well_formed};
 use crate::config_views::resource;
 use crate::context::Context;
 use crate::delay_topics::authorize_change;
@@ -152,9 +152,9 @@ fn read_changes(requested: &RequestedAlteration<'_>) -> Result<Vec<(String, Sett
         resource::CLIENT_METRICS => changes(requested.configs, subscription_row),
         resource::GROUP => changes(requested.configs, group_row),
         // Loggers have their own operations, so only well-formedness is checked here.
-        resource::BROKER_LOGGER => check_form(requested.configs).map(|()| Vec::new()),
+        resource::BROKER_LOGGER => check_well_formed(requested.configs).map(|()| Vec::new()),
         kind => {
-            check_form(requested.configs)?;
+            check_well_formed(requested.configs)?;
             Err(invalid(&format!("Unknown resource type {kind}")))
         }
     }

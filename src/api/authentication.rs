@@ -34,14 +34,14 @@ use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
 use ottla_broker::diagnostics::refusals::NO_API;
 use ottla_broker::diagnostics::remedies::clipped;
-use ottla_broker::logins::failed_login_lines;
+use ottla_broker::logins::failed_login_log_limit;
 use ottla_broker::principal::Principal;
 use ottla_security::kerberos::{GSSAPI, KerberosExchange, KerberosStep};
 use ottla_security::listeners::{EnabledMechanism, kerberos_acceptor, kerberos_exchange};
 use ottla_security::sasl::{SaslExchange, SaslInput, SaslMechanism, SaslStep};
 use ottla_security::scram::ScramUser;
 use ottla_wire::reply::Body;
-use ottla_wire::reply::{Response, ResponseTo};
+use ottla_wire::reply::{Response, ResponseContext};
 use ottla_wire::{header, refusal};
 
 const METADATA: i16 = 3;
@@ -58,24 +58,25 @@ pub async fn log_in(services: &Arc<Services>, connection: &Arc<Connection>, fram
     else {
         return DispatchOutcome::Close;
     };
-    let client = LoggingIn { services, connection, session, offered, frame: frame.clone(), user: OnceLock::new() };
+    let client =
+        SaslAuthenticator { services, connection, session, offered, frame: frame.clone(), user: OnceLock::new() };
     match session.take() {
         SaslState::Greeting { knows_versions } => match header::api_key(&frame) {
             Some(table::API_VERSIONS) if !knows_versions => client.report_versions(frame).await,
-            Some(SASL_HANDSHAKE) => client.shake_hands(frame, None),
+            Some(SASL_HANDSHAKE) => client.handle_handshake(frame, None),
             _ if frame.starts_with(GSS_TOKEN_START) => {
                 client.refuse("the client sent a Kerberos token without a SASL handshake; upgrade its Kafka library")
             }
             _ => client.refuse("expected a SASL handshake; the client may be configured for PLAINTEXT"),
         },
-        SaslState::Session(login) => client.shake_hands(frame, Some(login)),
+        SaslState::Session(login) => client.handle_handshake(frame, Some(login)),
         SaslState::Exchange(login) => client.exchange(frame, login).await,
         SaslState::Ended => DispatchOutcome::Close,
     }
 }
 
 /// A client that is authenticating.
-struct LoggingIn<'a> {
+struct SaslAuthenticator<'a> {
     services: &'a Arc<Services>,
     connection: &'a Arc<Connection>,
     session: &'a SaslSession,
@@ -85,7 +86,7 @@ struct LoggingIn<'a> {
     user: OnceLock<String>,
 }
 
-impl LoggingIn<'_> {
+impl SaslAuthenticator<'_> {
     fn env(&self) -> &Env {
         &self.services.env
     }
@@ -95,7 +96,7 @@ impl LoggingIn<'_> {
         let Connection { id, peer, listener, .. } = &**self.connection;
         self.services.logins.failures.note(listener);
         let why = &clipped(why, REASON_BYTES_MAX);
-        if let Some(left_out) = failed_login_lines(&self.services.logins.failures).admit(self.env().now()) {
+        if let Some(left_out) = failed_login_log_limit(&self.services.logins.failures).admit(self.env().now()) {
             tracing::info!(connection = id, %peer, left_out, "connection closed: authentication failed: {why}");
         }
         // Bytes that do not parse as a request may be a raw SASL token.
@@ -104,12 +105,12 @@ impl LoggingIn<'_> {
             _ => (Arc::default(), NO_API),
         };
         let key = self.connection.refusal(&client_id, api, ErrorCode::SaslAuthenticationFailed.name());
-        self.services.note_failed_login(key, self.user.get().map(String::as_str), why);
+        self.services.record_failed_login(key, self.user.get().map(String::as_str), why);
         DispatchOutcome::Close
     }
 
     /// Records the user named in a PLAIN message or in the first SCRAM message, if that user exists.
-    fn note_user(&self, login: &mut LoginExchange, token: &[u8]) {
+    fn record_user(&self, login: &mut LoginExchange, token: &[u8]) {
         let MechanismExchange::Base(_, offered) = &login.exchange else { return };
         let text = std::str::from_utf8(token).unwrap_or_default();
         let named = match offered.mechanism {
@@ -167,7 +168,7 @@ impl LoggingIn<'_> {
     }
 
     /// Handles SaslHandshake, which starts authentication with the mechanism that the client chose.
-    fn shake_hands(&self, frame: Bytes, renews: Option<SaslLogin>) -> DispatchOutcome {
+    fn handle_handshake(&self, frame: Bytes, renews: Option<SaslLogin>) -> DispatchOutcome {
         let (ctx, body) = match self.context(admit(&frame, self.connection.controller), &frame) {
             Ok(admitted) => admitted,
             Err(outcome) => return outcome,
@@ -180,7 +181,7 @@ impl LoggingIn<'_> {
             names.insert(acceptor.position.min(names.len()), text(GSSAPI));
         }
         let response = SaslHandshakeResponse::default().with_mechanisms(names);
-        let to = ResponseTo::from(&ctx.request);
+        let to = ResponseContext::from(&ctx.request);
         let wanted = request.mechanism.as_str();
         let (mechanism, session_max, exchange) =
             match (self.offered.iter().find(|it| it.mechanism.name() == wanted), kerberos) {
@@ -245,7 +246,7 @@ impl LoggingIn<'_> {
                 Err(outcome) => return outcome,
             },
         };
-        self.note_user(&mut login, &token);
+        self.record_user(&mut login, &token);
         let image = self.services.metadata.image();
         let now_ms = self.env().wall_ms();
         let delegated = |id: &str| image.delegation_tokens.get(id).filter(|token| !token.has_expired(now_ms));
@@ -274,7 +275,7 @@ impl LoggingIn<'_> {
                         return self.fail(
                             to,
                             "the delegation token no longer exists",
-                            general(mechanism, renews.is_some()),
+                            generic_error(mechanism, renews.is_some()),
                         );
                     }
                     None => (Principal::user(&user).in_groups(groups), expires_ms),
@@ -295,7 +296,7 @@ impl LoggingIn<'_> {
                 }
             }
             SaslStep::Refused { why, told } => {
-                let told = told.unwrap_or_else(|| general(mechanism, renews.is_some()));
+                let told = told.unwrap_or_else(|| generic_error(mechanism, renews.is_some()));
                 self.fail(to, &format!("{why} ({mechanism})"), told)
             }
         }
@@ -317,19 +318,19 @@ impl LoggingIn<'_> {
     }
 
     /// The token in a SaslAuthenticate request.
-    fn token(&self, frame: Bytes) -> Result<(ResponseTo, Bytes), DispatchOutcome> {
+    fn token(&self, frame: Bytes) -> Result<(ResponseContext, Bytes), DispatchOutcome> {
         if header::api_key(&frame) != Some(SASL_AUTHENTICATE) {
             return Err(self.misplaced(&frame));
         }
         let (ctx, body) = self.context(admit(&frame, self.connection.controller), &frame)?;
         let request = decode::<SaslAuthenticateRequest>(&ctx, body).ok_or(DispatchOutcome::Close)?;
-        Ok((ResponseTo::from(&ctx.request), request.auth_bytes))
+        Ok((ResponseContext::from(&ctx.request), request.auth_bytes))
     }
 
     /// Rejects a request that is not allowed during authentication, using the response format of its API.
     fn misplaced(&self, frame: &Bytes) -> DispatchOutcome {
         let (request, body) = match admit(frame, self.connection.controller) {
-            Ok(Admitted::Call { request, body, .. }) => (ResponseTo::from(&request), body),
+            Ok(Admitted::Call { request, body, .. }) => (ResponseContext::from(&request), body),
             Ok(Admitted::UnknownApiVersions { .. }) => {
                 return self.refuse("unsupported version of the ApiVersions request during SASL handshake");
             }
@@ -346,7 +347,7 @@ impl LoggingIn<'_> {
         self.respond_and_close("unexpected request during SASL handshake", response)
     }
 
-    fn respond(&self, to: Option<ResponseTo>, token: Vec<u8>, lifetime: Duration) -> DispatchOutcome {
+    fn respond(&self, to: Option<ResponseContext>, token: Vec<u8>, lifetime: Duration) -> DispatchOutcome {
         let Some(to) = to else { return DispatchOutcome::Now(Response::forwarded(token.into())) };
         let lifetime_ms = if to.version > 0 { i64::try_from(lifetime.as_millis()).unwrap_or(i64::MAX) } else { 0 };
         let response = SaslAuthenticateResponse::default().with_auth_bytes(token.into()).with_error_message(None);
@@ -354,7 +355,7 @@ impl LoggingIn<'_> {
     }
 
     /// Fails authentication, and sends the error message to the client if the protocol version allows it.
-    fn fail(&self, to: Option<ResponseTo>, why: &str, told: String) -> DispatchOutcome {
+    fn fail(&self, to: Option<ResponseContext>, why: &str, told: String) -> DispatchOutcome {
         let response = SaslAuthenticateResponse::default()
             .with_error_code(ErrorCode::SaslAuthenticationFailed.code())
             .with_error_message(Some(text(&told)));
@@ -374,7 +375,7 @@ fn unknown_topics(request: MetadataRequest) -> MetadataResponse {
 }
 
 /// The generic error message, which does not reveal the reason to the client.
-fn general(mechanism: &str, renews: bool) -> String {
+fn generic_error(mechanism: &str, renews: bool) -> String {
     let during = if renews { "re-authentication" } else { "authentication" };
     format!("Authentication failed during {during} due to invalid credentials with SASL mechanism {mechanism}")
 }

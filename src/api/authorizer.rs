@@ -17,9 +17,9 @@ use crate::refusals::acls::{DeniedClient, denied};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::JOB_ARCHIVE_TOPIC;
 use ottla_base::ids::TopicId;
-use ottla_broker::authorizer::{Question, Requester};
+use ottla_broker::authorizer::{AuthorizationAction, Requester};
 use ottla_metadata::ClusterImage;
-pub use ottla_security::acl::{CLUSTER_NAME, Operation, Requirement, ResourceType};
+pub use ottla_security::acl::{AclRequirement, CLUSTER_NAME, Operation, ResourceType};
 
 /// Performs the authorization checks for one request.
 #[derive(Clone)]
@@ -28,20 +28,20 @@ pub struct Access {
     pub(super) connection: Arc<Connection>,
     pub(super) client_id: Arc<str>,
     pub(super) requester: Requester,
-    pub(super) requirements: &'static [Requirement],
+    pub(super) requirements: &'static [AclRequirement],
     pub(super) image: Arc<ClusterImage>,
     /// The version of the request.
     pub version: i16,
     /// True if the request arrived on a controller listener.
     pub to_controller: bool,
     pub(super) is_audited: bool,
-    pub(super) keeps_refusals: bool,
+    pub(super) records_refusals: bool,
     pub(super) fault: Option<Arc<FaultTarget>>,
 }
 
 /// How a request refers to a resource.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Concern {
+enum ResourceReference {
     Named,
     /// The request identifies a topic by its ID.
     ById,
@@ -54,7 +54,7 @@ impl Access {
     /// error code as in Kafka.
     pub fn check(&self, resource_type: ResourceType, name: &str) -> Result<(), ErrorCode> {
         self.check_fault((resource_type == ResourceType::Topic).then_some(name))?;
-        self.meets(resource_type, name, Concern::Named).then_some(()).ok_or(denied(resource_type))
+        self.meets(resource_type, name, ResourceReference::Named).then_some(()).ok_or(denied(resource_type))
     }
 
     /// Fails the request, or its part for `topic`, with the error of an injected fault.
@@ -65,13 +65,13 @@ impl Access {
     /// Disables auditing and refusal recording, for a dry run whose only effect is to trigger the request's injected
     /// faults.
     pub(crate) fn for_faults_only(self) -> Access {
-        Access { is_audited: false, keeps_refusals: false, ..self }
+        Access { is_audited: false, records_refusals: false, ..self }
     }
 
     /// Returns the same permissions for filtering a list whose entries the client did not name. A denial is logged, but
     /// not recorded as a refusal.
     pub(crate) fn filtering(&self) -> Access {
-        Access { keeps_refusals: false, fault: None, ..self.clone() }
+        Access { records_refusals: false, fault: None, ..self.clone() }
     }
 
     /// Returns the same permissions without auditing, for a request that the controller has already authorized and
@@ -81,46 +81,47 @@ impl Access {
     }
 
     /// True if the requester has the `required` permission on the resource called `name`.
-    pub fn allows(&self, required: Requirement, name: &str) -> bool {
-        self.decide(required, name, Concern::Named)
+    pub fn allows(&self, required: AclRequirement, name: &str) -> bool {
+        self.decide(required, name, ResourceReference::Named)
     }
 
     /// As [`Access::allows`], for a topic that the request has named by its id.
-    pub(crate) fn allows_found(&self, operation: Operation, topic: &str) -> bool {
-        self.decide(operation.on(ResourceType::Topic), topic, Concern::ById)
+    pub(crate) fn allows_resolved(&self, operation: Operation, topic: &str) -> bool {
+        self.decide(operation.on(ResourceType::Topic), topic, ResourceReference::ById)
     }
 
     /// Like [`Access::check`], but for deciding what a response shows.
     pub fn may_see(&self, resource_type: ResourceType, name: &str) -> bool {
-        self.meets(resource_type, name, Concern::Listed)
+        self.meets(resource_type, name, ResourceReference::Listed)
     }
 
     /// True if the requester may perform `operation`, regardless of what the API requires. The check is not audited.
     pub fn may(&self, operation: Operation, resource_type: ResourceType, name: &str) -> bool {
-        self.decide(operation.on(resource_type), name, Concern::Listed)
+        self.decide(operation.on(resource_type), name, ResourceReference::Listed)
     }
 
     /// True if the requester has the permission that the API requires on a resource of this type.
-    fn meets(&self, resource_type: ResourceType, name: &str, concern: Concern) -> bool {
+    fn meets(&self, resource_type: ResourceType, name: &str, concern: ResourceReference) -> bool {
         let required = self.requirements.iter().find(|required| required.resource_type == resource_type);
         required.is_some_and(|required| self.decide(*required, name, concern))
     }
 
-    fn decide(&self, required: Requirement, name: &str, concern: Concern) -> bool {
-        let Requirement { operation, resource_type, or_on_cluster } = required;
+    fn decide(&self, required: AclRequirement, name: &str, concern: ResourceReference) -> bool {
+        let AclRequirement { operation, resource_type, or_on_cluster } = required;
         if name == JOB_ARCHIVE_TOPIC && resource_type == ResourceType::Topic && !self.may_use_archive(operation) {
             return false;
         }
         let allows = |request| self.services.authorizer.get().is_none_or(|it| it.authorize(&self.requester, request));
-        let is_explicit = self.is_audited && concern != Concern::Listed;
+        let is_explicit = self.is_audited && concern != ResourceReference::Listed;
         let is_allowed = or_on_cluster.is_some_and(|operation| {
             // As in Kafka, a check against the cluster appears in the audit log only if it succeeds.
             let resource_type = ResourceType::Cluster;
-            let request = |is_explicit| Question { operation, resource_type, name: CLUSTER_NAME, is_explicit };
+            let request =
+                |is_explicit| AuthorizationAction { operation, resource_type, name: CLUSTER_NAME, is_explicit };
             allows(request(false)) && (!is_explicit || allows(request(true)))
-        }) || allows(Question { operation, resource_type, name, is_explicit });
-        if !is_allowed && self.keeps_refusals && concern != Concern::Listed {
-            self.denied_client().note(required, name, concern == Concern::ById);
+        }) || allows(AuthorizationAction { operation, resource_type, name, is_explicit });
+        if !is_allowed && self.records_refusals && concern != ResourceReference::Listed {
+            self.denied_client().note(required, name, concern == ResourceReference::ById);
         }
         is_allowed
     }
@@ -149,7 +150,7 @@ impl Access {
         if self.may_see(ResourceType::Cluster, CLUSTER_NAME) || may_write() {
             return Ok(());
         }
-        self.denied_client().note_idempotent_producer();
+        self.denied_client().record_idempotent_producer();
         Err(denied(ResourceType::Cluster))
     }
 
@@ -182,13 +183,13 @@ impl Access {
     pub fn topic_or_id(&self, name: &str, id: TopicId) -> Result<(), ErrorCode> {
         match self.image.topics.by_id(id) {
             _ if id.is_zero() => self.topic(name),
-            Some(topic) => self.found_topic(&topic.name),
+            Some(topic) => self.check_resolved_topic(&topic.name),
             None => Ok(()),
         }
     }
 
     /// As [`Access::topic_or_id`] for Produce and Fetch, whose later versions have only IDs.
-    pub(crate) fn produced_or_fetched(&self, name: &str, id: TopicId) -> Result<(), ErrorCode> {
+    pub(crate) fn check_produce_or_fetch(&self, name: &str, id: TopicId) -> Result<(), ErrorCode> {
         const TOPIC_IDS_SINCE: i16 = 13;
         self.topic_or_unknown_id(name, id, self.version >= TOPIC_IDS_SINCE)
     }
@@ -201,9 +202,9 @@ impl Access {
         }
     }
 
-    fn found_topic(&self, name: &str) -> Result<(), ErrorCode> {
+    fn check_resolved_topic(&self, name: &str) -> Result<(), ErrorCode> {
         self.check_fault(Some(name))?;
-        self.meets(ResourceType::Topic, name, Concern::ById).then_some(()).ok_or(denied(ResourceType::Topic))
+        self.meets(ResourceType::Topic, name, ResourceReference::ById).then_some(()).ok_or(denied(ResourceType::Topic))
     }
 }
 
@@ -218,7 +219,7 @@ impl Permissions {
 
     /// As [`Permissions::authorize_topic`], for a topic that the client has named by its id.
     pub fn authorize_found_topic(&self, name: &str) -> Result<(), ErrorCode> {
-        self.0.as_ref().map_or(Ok(()), |access| access.found_topic(name))
+        self.0.as_ref().map_or(Ok(()), |access| access.check_resolved_topic(name))
     }
 
     /// True if a response may show this topic to the client.
@@ -228,12 +229,12 @@ impl Permissions {
 
     /// True if the client may trigger the automatic creation of this topic.
     pub fn may_create_topic(&self, name: &str) -> bool {
-        const CREATE: Requirement = Operation::Create.on(ResourceType::Topic).or_on_cluster(Operation::Create);
+        const CREATE: AclRequirement = Operation::Create.on(ResourceType::Topic).or_on_cluster(Operation::Create);
         self.may(CREATE, name)
     }
 
     /// True if the client has the `required` permission on the resource called `name`.
-    pub fn may(&self, required: Requirement, name: &str) -> bool {
+    pub fn may(&self, required: AclRequirement, name: &str) -> bool {
         self.0.as_ref().is_none_or(|access| access.allows(required, name))
     }
 }

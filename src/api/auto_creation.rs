@@ -28,7 +28,7 @@ pub(crate) fn start<'a>(ctx: &Context, missing: impl Iterator<Item = &'a str>) -
     // Topics that exceed the client's quota are not created. The client will request them again.
     let pending = start_auto_creation(&ctx.services.topics, &legal, ctx.mutations(0).quota(), ctx.admin_log())?;
     let policies = active_policies(&ctx.services.metadata)?;
-    legal.iter().any(|name| policies.governs(name)).then_some(pending)
+    legal.iter().any(|name| policies.applies_to(name)).then_some(pending)
 }
 
 /// The response, with a final error for each topic that a policy rejects.
@@ -45,7 +45,7 @@ pub(crate) fn reply(
         for topic in &mut response.topics {
             let name = topic.name.as_ref().map_or("", |name| name.as_str());
             if let Some(why) = failed.get(name).filter(|why| why.code == ErrorCode::PolicyViolation) {
-                ctx.note_policy_violation(name, why);
+                ctx.record_policy_violation(name, why);
                 topic.error_code = ErrorCode::InvalidTopicException.code();
             }
         }

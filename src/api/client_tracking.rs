@@ -15,7 +15,7 @@ use crate::context::Context;
 use crate::streams_messages::StreamsGroupHeartbeatRequest;
 use crate::{broker_envelope, table};
 use ottla_admin::clients::ClientChannel;
-use ottla_admin::framing::INQUIRING_SOFTWARE;
+use ottla_admin::framing::ADMIN_SOFTWARE_NAME;
 use ottla_broker::diagnostics::clients::{ClientIdentity, RegisteredClient};
 use ottla_broker::diagnostics::remedies::{NAME_BYTES_MAX, clipped};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
@@ -23,7 +23,7 @@ use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 const SOFTWARE_BYTES_MAX: usize = 64;
 
 /// The client IDs that brokers use for inter-broker requests, besides `broker-N-fetcher`.
-const BROKERS_IDS: [&str; 5] =
+const BROKER_CLIENT_IDS: [&str; 5] =
     [broker_envelope::CLIENT_ID, "ottla-dead-letters", "ottla-lag", "ottla-share", "ottla-transactions"];
 
 impl Context {
@@ -33,7 +33,7 @@ impl Context {
     }
 
     /// Counts this request for its client.
-    pub(crate) fn note_request(&self) {
+    pub(crate) fn record_request(&self) {
         let api_key = self.request.api_key;
         let slot = &self.connection.registered;
         if api_key != table::API_VERSIONS
@@ -44,7 +44,7 @@ impl Context {
     }
 
     /// Records the group ID or transactional ID of an authorized request. The request type is resolved at compile time.
-    pub(crate) fn note_names<Q: Any>(&self, request: &Q) {
+    pub(crate) fn record_ids<Q: Any>(&self, request: &Q) {
         macro_rules! note {
             ($resource:ident, $($request:ident => |$it:ident| $name:expr),*) => {
                 $(if let Some($it) = (request as &dyn Any).downcast_ref::<$request>()
@@ -73,7 +73,7 @@ impl Context {
     fn register(&self) -> Option<RegisteredClient> {
         let connection = &self.connection;
         let services = &self.services;
-        if connection.controller || self.principal.is_service() || self.is_of_broker() {
+        if connection.controller || self.principal.is_service() || self.is_from_broker() {
             return None;
         }
         let named = connection.client_software.get().map_or(("", ""), |it| (&*it.name, &*it.version));
@@ -84,7 +84,7 @@ impl Context {
             sasl_mechanism: connection.sasl.as_ref().and_then(|sasl| Some(sasl.mechanism()?.to_owned())),
         };
         let ((software, version), channel) = match connection.is_in_process {
-            true => ((INQUIRING_SOFTWARE, env!("CARGO_PKG_VERSION")), ClientChannel::default()),
+            true => ((ADMIN_SOFTWARE_NAME, env!("CARGO_PKG_VERSION")), ClientChannel::default()),
             false => (named, channel),
         };
         Some(services.clients.register(ClientIdentity {
@@ -99,9 +99,9 @@ impl Context {
     }
 
     /// True if the request has a broker's client ID and permissions, and arrived on the inter-broker listener.
-    pub(crate) fn is_of_broker(&self) -> bool {
+    pub(crate) fn is_from_broker(&self) -> bool {
         let id = &*self.request.client_id;
-        (BROKERS_IDS.contains(&id) || id.starts_with("broker-") && id.ends_with("-fetcher"))
+        (BROKER_CLIENT_IDS.contains(&id) || id.starts_with("broker-") && id.ends_with("-fetcher"))
             && *self.connection.listener == *self.services.config.load().inter_broker_listener()
             && self.may(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME)
     }

@@ -13,17 +13,17 @@ use ottla_config::{SettingRow, SettingType, broker_row};
 use ottla_metadata::SettingChange;
 
 /// A function that looks up the definition of a setting, such as `topic_row` or `broker_row`.
-pub type RowOf = fn(&str) -> Option<&'static SettingRow>;
+pub type SettingLookupFn = fn(&str) -> Option<&'static SettingRow>;
 
 /// Parses the changes to one resource. Returns `InvalidRequest` if a name occurs twice, an operation is unknown or a
 /// value is missing, and `InvalidConfig` if a list operation targets a setting that is not a list.
-pub fn changes(configs: &[AlterableConfig], row_of: RowOf) -> Result<Vec<(String, SettingChange)>, ApiError> {
-    check_form(configs)?;
+pub fn changes(configs: &[AlterableConfig], row_of: SettingLookupFn) -> Result<Vec<(String, SettingChange)>, ApiError> {
+    check_well_formed(configs)?;
     configs.iter().map(|config| Ok((config.name.to_string(), change(config, row_of)?))).collect()
 }
 
 /// Checks the rules common to all resource types: no duplicate names and no missing values.
-pub fn check_form(configs: &[AlterableConfig]) -> Result<(), ApiError> {
+pub fn check_well_formed(configs: &[AlterableConfig]) -> Result<(), ApiError> {
     let invalid = |message: String| Err(ApiError::new(ErrorCode::InvalidRequest, message));
     let names: BTreeSet<&str> = configs.iter().map(|config| config.name.as_str()).collect();
     if names.len() < configs.len() {
@@ -45,7 +45,7 @@ pub fn check_form(configs: &[AlterableConfig]) -> Result<(), ApiError> {
 /// Parses the changes to a broker's settings. That broker validates them before the controller does, with different
 /// error messages (`ConfigAdminManager.prepareIncrementalConfigs`).
 pub fn broker_changes(configs: &[AlterableConfig]) -> Result<Vec<(String, SettingChange)>, ApiError> {
-    check_form(configs)?;
+    check_well_formed(configs)?;
     for config in configs {
         let verb = match config.config_operation {
             operation::APPEND => "append",
@@ -65,7 +65,7 @@ pub fn broker_changes(configs: &[AlterableConfig]) -> Result<Vec<(String, Settin
     changes(configs, broker_row)
 }
 
-fn change(config: &AlterableConfig, row_of: RowOf) -> Result<SettingChange, ApiError> {
+fn change(config: &AlterableConfig, row_of: SettingLookupFn) -> Result<SettingChange, ApiError> {
     let name = config.name.as_str();
     let value = config.value.as_ref().map(StrBytes::to_string).unwrap_or_default();
     match config.config_operation {
@@ -79,7 +79,7 @@ fn change(config: &AlterableConfig, row_of: RowOf) -> Result<SettingChange, ApiE
 
 /// Returns the list that an operation starts from if the resource does not set one. This is Kafka's built-in default,
 /// regardless of the broker's value (`ConfigurationControlManager.getParts`).
-fn base(name: &str, verb: &str, row_of: RowOf) -> Result<String, ApiError> {
+fn base(name: &str, verb: &str, row_of: SettingLookupFn) -> Result<String, ApiError> {
     match row_of(name).filter(|row| row.kind == SettingType::List) {
         Some(row) => Ok(row.default.unwrap_or_default().to_owned()),
         None => {

@@ -1,13 +1,13 @@
 //! Converts settings into their representation in DescribeConfigs and CreateTopics responses.
 //!
-//! Invariant: sensitive values, which `Described` omits, never appear.
+//! Invariant: sensitive values, which `DescribedSetting` omits, never appear.
 
 use kafka_protocol::messages::create_topics_response::CreatableTopicConfigs;
 use kafka_protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsSynonym};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::translate::text;
-use ottla_config::{Config, Described, Synonym};
+use ottla_config::{Config, DescribedSetting, Synonym};
 use ottla_metadata::tier_retention::TieredRetention;
 use ottla_metadata::{ClusterImage, ResourceKind};
 
@@ -25,13 +25,13 @@ pub mod resource {
 
 /// The optional parts of a described setting.
 #[derive(Clone, Copy)]
-pub struct Detail {
+pub struct ConfigDetailOptions {
     pub synonyms: bool,
     pub documentation: bool,
 }
 
 /// A setting as DescribeConfigs shows it.
-pub fn described(setting: &Described, detail: Detail) -> DescribeConfigsResourceResult {
+pub fn described(setting: &DescribedSetting, detail: ConfigDetailOptions) -> DescribeConfigsResourceResult {
     let synonyms = if detail.synonyms { setting.synonyms.iter().map(synonym).collect() } else { Vec::new() };
     let documentation = detail.documentation.then(|| StrBytes::from_static_str(setting.documentation));
     DescribeConfigsResourceResult::default()
@@ -63,7 +63,7 @@ fn synonym(synonym: &Synonym) -> DescribeConfigsSynonym {
 }
 
 /// A setting of a new topic as CreateTopics shows it (KIP-525).
-pub fn created(setting: &Described) -> CreatableTopicConfigs {
+pub fn created(setting: &DescribedSetting) -> CreatableTopicConfigs {
     CreatableTopicConfigs::default()
         .with_name(text(&setting.name))
         .with_value(setting.value.as_deref().map(text))
@@ -73,7 +73,7 @@ pub fn created(setting: &Described) -> CreatableTopicConfigs {
 }
 
 /// The settings of a topic. A tiered topic inherits the cluster's retention, which may differ from this broker's.
-pub(crate) fn describe_topic(image: &ClusterImage, config: &Config, name: &str) -> Vec<Described> {
+pub(crate) fn describe_topic(image: &ClusterImage, config: &Config, name: &str) -> Vec<DescribedSetting> {
     let own = image.settings.of(ResourceKind::Topic, name);
     let mut settings = config.describe_topic(&own);
     let effective = TieredRetention::of(image).apply(own.clone());
@@ -89,9 +89,9 @@ pub(crate) fn describe_topic(image: &ClusterImage, config: &Config, name: &str) 
 mod tests {
     use super::*;
 
-    fn setting() -> Described {
+    fn setting() -> DescribedSetting {
         let synonym = Synonym { name: "log.cleanup.policy".to_owned(), value: Some("delete".to_owned()), source: 5 };
-        Described {
+        DescribedSetting {
             name: "cleanup.policy".to_owned(),
             value: Some("compact".to_owned()),
             read_only: false,
@@ -105,9 +105,9 @@ mod tests {
 
     #[test]
     fn detail_is_given_on_request_only() {
-        let plain = described(&setting(), Detail { synonyms: false, documentation: false });
+        let plain = described(&setting(), ConfigDetailOptions { synonyms: false, documentation: false });
         assert_eq!((plain.synonyms.len(), plain.documentation), (0, None));
-        let full = described(&setting(), Detail { synonyms: true, documentation: true });
+        let full = described(&setting(), ConfigDetailOptions { synonyms: true, documentation: true });
         assert_eq!(full.synonyms[0].value.as_deref(), Some("delete"));
         assert_eq!(full.documentation.as_deref(), Some("What happens to old records."));
         assert_eq!((full.config_source, full.config_type), (1, 7));

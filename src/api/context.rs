@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::faults::{FaultTarget, RequestFaults};
-use crate::mirror_desk::MirrorDesk;
+use crate::mirror_desk::MirrorControl;
 use crate::node_reporter::NodeReporter;
 use crate::sasl_session::SaslSession;
 use crate::schema_check::SchemaCheck;
@@ -32,7 +32,7 @@ use ottla_base::memory::ResponsePool;
 use ottla_broker::acl_authorizer::AclAuthorizer;
 use ottla_broker::admin_log::{AdminChange, AdminChanges, AdminLog};
 use ottla_broker::audit_limit::AuditLimit;
-use ottla_broker::authorizer::{Authorizer, Question, Requester};
+use ottla_broker::authorizer::{AuthorizationAction, Authorizer, Requester};
 use ottla_broker::diagnostics::clients::{ClientRegistry, RegisteredClient};
 use ottla_broker::diagnostics::groups::GroupLags;
 use ottla_broker::diagnostics::refusals::Refusals;
@@ -44,7 +44,7 @@ use ottla_broker::logins::LoginState;
 use ottla_broker::principal::Principal;
 use ottla_broker::quotas::Quotas;
 use ottla_broker::share::{ShareConnection, ShareGroups, ShareOffsets, SharePersister};
-use ottla_broker::telemetry::{Client, Presence, Telemetry};
+use ottla_broker::telemetry::{Client, ClientInstanceGuard, Telemetry};
 use ottla_broker::transactions::TransactionManager;
 use ottla_broker::{BrokerHandles, Forwarding, deadlines};
 use ottla_config::Config;
@@ -55,7 +55,7 @@ use ottla_partitions::{Partition, Partitions};
 use ottla_peer::Connector;
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 use ottla_security::listeners::SecuritySettings;
-use ottla_wire::header::RequestHead;
+use ottla_wire::header::WireRequestHeader;
 
 /// The number of refusals per second and connection that are recorded with an explanation. Further ones are only
 /// counted.
@@ -81,7 +81,7 @@ pub struct Services {
     /// Set once, when the broker starts.
     pub node_reporter: OnceLock<NodeReporter>,
     /// Set once, when the broker starts.
-    pub mirrors: OnceLock<MirrorDesk>,
+    pub mirrors: OnceLock<MirrorControl>,
     /// Set once, when the broker starts.
     pub(crate) delays: OnceLock<Box<dyn Fn() -> Vec<DelayedPartition> + Send + Sync>>,
     /// Set by `ottla dev` only.
@@ -216,7 +216,7 @@ impl Services {
         let requester = Requester { principal, host, request: "Quorum" };
         let operation = Operation::ClusterAction;
         let resource_type = ResourceType::Cluster;
-        let request = Question { operation, resource_type, name: CLUSTER_NAME, is_explicit: true };
+        let request = AuthorizationAction { operation, resource_type, name: CLUSTER_NAME, is_explicit: true };
         self.authorizer.get().is_none_or(|authorizer| authorizer.authorize(&requester, request))
     }
 
@@ -241,7 +241,7 @@ impl Services {
 #[derive(Clone)]
 pub struct Context {
     pub services: Arc<Services>,
-    pub request: RequestHead,
+    pub request: WireRequestHeader,
     pub connection: Arc<Connection>,
     /// The client's principal when the request arrived.
     pub principal: Arc<Principal>,
@@ -263,7 +263,7 @@ impl Context {
     pub fn new(
         services: Arc<Services>,
         connection: Arc<Connection>,
-        request: RequestHead,
+        request: WireRequestHeader,
         request_bytes: usize,
         received: Instant,
     ) -> Context {
@@ -348,7 +348,7 @@ pub struct Connection {
     /// The software that the client named in ApiVersions (KIP-511); old clients name none.
     pub client_software: OnceLock<ClientSoftware>,
     /// The client instance that pushes its metrics here (KIP-714).
-    client: Mutex<Option<Presence>>,
+    client: Mutex<Option<ClientInstanceGuard>>,
     /// Set for the connection of a member of a share group.
     share_sessions: OnceLock<ShareConnection>,
     /// Set for the connection of a broker that sends heartbeats.
@@ -356,7 +356,7 @@ pub struct Connection {
     /// Anonymous until the client has authenticated itself; a new authentication replaces it.
     principal: ArcSwap<Principal>,
     /// The group whose offsets this client last set without being a member, unless it has described groups since.
-    pub(super) sets_offsets_of: Mutex<Option<Arc<str>>>,
+    pub(super) offset_reset_group: Mutex<Option<Arc<str>>>,
     /// Requests are not read before this time.
     pub throttled_until: ThrottledUntil,
     /// The memory pool for this connection's fetch responses. Set on the first fetch.
@@ -418,7 +418,7 @@ impl Connection {
             share_sessions: OnceLock::new(),
             heartbeats: OnceLock::new(),
             principal: ArcSwap::from_pointee(Principal::anonymous()),
-            sets_offsets_of: Mutex::new(None),
+            offset_reset_group: Mutex::new(None),
             throttled_until: ThrottledUntil::default(),
             timer: Mutex::default(),
             retained_bytes: AtomicUsize::new(0),
@@ -473,7 +473,7 @@ impl Connection {
     pub fn keep_client(&self, telemetry: &Arc<Telemetry>, client: &Client) {
         let mut kept = self.client.lock();
         if kept.as_ref().is_none_or(|kept| kept.instance != client.instance) {
-            *kept = Some(Presence::new(telemetry, client));
+            *kept = Some(ClientInstanceGuard::new(telemetry, client));
         }
     }
 }

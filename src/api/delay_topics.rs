@@ -15,7 +15,7 @@ use ottla_config::queues::{DELAY_TARGET, DelaySettings, delay_target};
 use ottla_config::{CompressionType, TimestampType, TopicSettings};
 use ottla_metadata::delay_topics::delay_chain;
 use ottla_metadata::{ResourceKind, SettingAlteration, SettingMap};
-use ottla_partitions::{AppendRefused, Partition};
+use ottla_partitions::{AppendRejected, Partition};
 use ottla_records::due::{DueRules, check_due};
 use ottla_security::acl::{Operation, ResourceType};
 
@@ -24,7 +24,7 @@ pub const DELAY_SERVICE: &str = "ottla-delay";
 
 /// Registers the callback behind [`delayed_partitions`], because delivery runs in a layer above this crate. Later calls
 /// have no effect.
-pub fn report_delays_with(services: &Services, reporter: Box<dyn Fn() -> Vec<DelayedPartition> + Send + Sync>) {
+pub fn set_delay_reporter(services: &Services, reporter: Box<dyn Fn() -> Vec<DelayedPartition> + Send + Sync>) {
     services.delays.get_or_init(|| reporter);
 }
 
@@ -91,7 +91,7 @@ pub(crate) async fn check_produced(
     partition: &Arc<Partition>,
     delay: &DelaySettings,
     batch: &Bytes,
-) -> Result<(), AppendRefused> {
+) -> Result<(), AppendRejected> {
     partition.check_format(batch).await?;
     let config = services.config.load_full();
     let image = services.metadata.image();

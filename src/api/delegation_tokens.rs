@@ -26,7 +26,7 @@ impl Context {
     /// Changes the expiry time of the token with this HMAC, and returns the new time in milliseconds since the Unix
     /// epoch.
     pub async fn change_token(&self, hmac: &[u8], change: TokenChange) -> Result<i64, ApiError> {
-        let id = self.token_with(hmac)?;
+        let id = self.token_id_by_hmac(hmac)?;
         let requester = self.principal.to_string();
         let verb = if matches!(change, TokenChange::Renew(_)) { "renewed" } else { "expired" };
         let changed = self.administer(|services, log| async move {
@@ -40,7 +40,7 @@ impl Context {
     }
 
     /// Returns the ID of the token with this HMAC, if the client may send token requests.
-    fn token_with(&self, hmac: &[u8]) -> Result<String, ErrorCode> {
+    fn token_id_by_hmac(&self, hmac: &[u8]) -> Result<String, ErrorCode> {
         self.authorize_token_request()?;
         self.check_tokens_enabled()?;
         let image = self.services.metadata.image();

@@ -63,7 +63,7 @@ use ottla_wire::bridge;
 use ottla_wire::reply::Body;
 
 /// The authorization result for a request.
-pub enum Verdict<A> {
+pub enum AccessResult<A> {
     /// The handler processes the whole request.
     Allowed,
     /// The handler processes what is left of the request, and this function adds the denied parts to its response.
@@ -72,22 +72,22 @@ pub enum Verdict<A> {
     Denied(A),
 }
 
-impl<A: Send + 'static> Verdict<A> {
+impl<A: Send + 'static> AccessResult<A> {
     /// Adds the errors for the denied resources to the handler's reply.
     pub fn complete(self, reply: Reply<A>) -> Reply<A> {
         match (self, reply) {
-            (Verdict::Allowed, reply) => reply,
-            (Verdict::Denied(response), _) => Reply::Now(response),
-            (Verdict::Partly(add), Reply::Now(mut response)) => {
+            (AccessResult::Allowed, reply) => reply,
+            (AccessResult::Denied(response), _) => Reply::Now(response),
+            (AccessResult::Partly(add), Reply::Now(mut response)) => {
                 add(&mut response);
                 Reply::Now(response)
             }
-            (Verdict::Partly(add), Reply::Later(response)) => Reply::Later(Box::pin(async move {
+            (AccessResult::Partly(add), Reply::Later(response)) => Reply::Later(Box::pin(async move {
                 let mut response = response.await;
                 add(&mut response);
                 response
             })),
-            (Verdict::Partly(_), Reply::Silent | Reply::Close) => Reply::Close,
+            (AccessResult::Partly(_), Reply::Silent | Reply::Close) => Reply::Close,
         }
     }
 }
@@ -98,7 +98,7 @@ pub trait Authorized: Request {
     type Answer;
 
     /// Removes the resources that `access` denies from the request.
-    fn authorize(&mut self, access: &Access) -> Verdict<Self::Answer>;
+    fn authorize(&mut self, access: &Access) -> AccessResult<Self::Answer>;
 }
 
 /// Removes the elements that `check` denies from `list`, and returns them with their error codes.
@@ -119,11 +119,11 @@ fn take_denied<T: Send + 'static, A: 'static>(
     list: &mut Vec<T>,
     check: impl Fn(&T) -> Result<(), ErrorCode>,
     add: fn(&mut A, T, i16),
-) -> Verdict<A> {
+) -> AccessResult<A> {
     let denied = take(list, check);
     match denied.is_empty() {
-        true => Verdict::Allowed,
-        false => Verdict::Partly(Box::new(move |response| {
+        true => AccessResult::Allowed,
+        false => AccessResult::Partly(Box::new(move |response| {
             denied.into_iter().for_each(|(element, code)| add(response, element, code));
         })),
     }
@@ -134,7 +134,7 @@ macro_rules! authorized {
         impl Authorized for $request {
             type Answer = $answer;
 
-            fn authorize(&mut self, $access: &Access) -> Verdict<$answer> {
+            fn authorize(&mut self, $access: &Access) -> AccessResult<$answer> {
                 let $this = self;
                 $verdict
             }
@@ -147,7 +147,7 @@ mod groups;
 /// For APIs that require no permission, or whose handlers perform their own checks.
 macro_rules! allowed {
     ($($request:ident => $answer:ty),* $(,)?) => {
-        $(authorized!($request => $answer, |_request, _access| Verdict::Allowed);)*
+        $(authorized!($request => $answer, |_request, _access| AccessResult::Allowed);)*
     };
 }
 
@@ -156,10 +156,10 @@ macro_rules! allowed {
 macro_rules! refused_at_the_top {
     (|$this:ident, $access:ident| $check:expr, $($request:ident => $answer:ident $($message:ident)?),* $(,)?) => {
         $(authorized!($request => $answer, |$this, $access| match $check {
-            Ok(()) => Verdict::Allowed,
+            Ok(()) => AccessResult::Allowed,
             Err(code) => {
                 let answer = $answer::default().with_error_code(code.code());
-                Verdict::Denied(answer$(.with_error_message(refused_at_the_top!($message)))?)
+                AccessResult::Denied(answer$(.with_error_message(refused_at_the_top!($message)))?)
             }
         });)*
     };
@@ -222,19 +222,19 @@ refused_at_the_top! { |_request, access| if access.to_controller { access.cluste
 }
 
 authorized!(JoinGroupRequest => JoinGroupResponse, |request, access| match access.group(&request.group_id) {
-    Ok(()) => Verdict::Allowed,
+    Ok(()) => AccessResult::Allowed,
     Err(code) => {
         // Before version 7 the protocol is never null.
         let protocol = (access.version < 7).then(Default::default);
-        Verdict::Denied(JoinGroupResponse::default().with_error_code(code.code()).with_protocol_name(protocol))
+        AccessResult::Denied(JoinGroupResponse::default().with_error_code(code.code()).with_protocol_name(protocol))
     }
 });
 
 authorized!(DescribeClientQuotasRequest => DescribeClientQuotasResponse, |_request, access| match access.cluster() {
-    Ok(()) => Verdict::Allowed,
+    Ok(()) => AccessResult::Allowed,
     Err(code) => {
         let answer = DescribeClientQuotasResponse::default().with_error_code(code.code());
-        Verdict::Denied(answer.with_error_message(None).with_entries(None))
+        AccessResult::Denied(answer.with_error_message(None).with_entries(None))
     }
 });
 
@@ -248,10 +248,10 @@ authorized!(InitProducerIdRequest => InitProducerIdResponse, |request, access| {
         None => access.idempotent_producer(),
     };
     match allowed {
-        Ok(()) => Verdict::Allowed,
+        Ok(()) => AccessResult::Allowed,
         Err(code) => {
             let answer = InitProducerIdResponse::default().with_error_code(code.code());
-            Verdict::Denied(answer.with_producer_id(ProducerId(-1)).with_producer_epoch(-1))
+            AccessResult::Denied(answer.with_producer_id(ProducerId(-1)).with_producer_epoch(-1))
         }
     }
 });
@@ -271,14 +271,14 @@ authorized!(AddPartitionsToTxnRequest => AddPartitionsToTxnResponse, |request, a
     // Versions 4 and later are sent by brokers.
     if access.version >= 4 {
         return match access.cluster() {
-            Ok(()) => Verdict::Allowed,
-            Err(code) => Verdict::Denied(AddPartitionsToTxnResponse::default().with_error_code(code.code())),
+            Ok(()) => AccessResult::Allowed,
+            Err(code) => AccessResult::Denied(AddPartitionsToTxnResponse::default().with_error_code(code.code())),
         };
     }
     let id = access.check(ResourceType::TransactionalId, &request.v3_and_below_transactional_id);
     let topics = &request.v3_and_below_topics;
     if id.is_ok() && topics.iter().all(|topic| access.topic(&topic.name).is_ok()) {
-        return Verdict::Allowed;
+        return AccessResult::Allowed;
     }
     // If any partition is denied, none is added.
     let result = |topic: &AddPartitionsToTxnTopic| {
@@ -291,7 +291,7 @@ authorized!(AddPartitionsToTxnRequest => AddPartitionsToTxnResponse, |request, a
         result.with_name(topic.name.clone())
     };
     let results = topics.iter().map(result).collect();
-    Verdict::Denied(AddPartitionsToTxnResponse::default().with_results_by_topic_v3_and_below(results))
+    AccessResult::Denied(AddPartitionsToTxnResponse::default().with_results_by_topic_v3_and_below(results))
 });
 
 authorized!(WriteTxnMarkersRequest => WriteTxnMarkersResponse, |request, access| {
@@ -331,7 +331,7 @@ authorized!(TxnOffsetCommitRequest => TxnOffsetCommitResponse, |request, access|
 authorized!(DescribeTransactionsRequest => DescribeTransactionsResponse, |request, access| {
     let denied = take(&mut request.transactional_ids, |id| access.check(ResourceType::TransactionalId, id));
     let access = access.clone();
-    Verdict::Partly(Box::new(move |answer: &mut DescribeTransactionsResponse| {
+    AccessResult::Partly(Box::new(move |answer: &mut DescribeTransactionsResponse| {
         for state in &mut answer.transaction_states {
             state.topics.retain(|topic| access.may(Operation::Describe, ResourceType::Topic, &topic.topic));
         }
@@ -344,17 +344,17 @@ authorized!(DescribeTransactionsRequest => DescribeTransactionsResponse, |reques
 
 authorized!(ListTransactionsRequest => ListTransactionsResponse, |_request, access| {
     if let Err(code) = access.check_fault(None) {
-        return Verdict::Denied(ListTransactionsResponse::default().with_error_code(code.code()));
+        return AccessResult::Denied(ListTransactionsResponse::default().with_error_code(code.code()));
     }
     let access = access.clone();
-    Verdict::Partly(Box::new(move |answer: &mut ListTransactionsResponse| {
+    AccessResult::Partly(Box::new(move |answer: &mut ListTransactionsResponse| {
         let may_see = |id: &str| access.may_see(ResourceType::TransactionalId, id);
         answer.transaction_states.retain(|state| may_see(&state.transactional_id));
     }))
 });
 
 authorized!(ElectLeadersRequest => ElectLeadersResponse, |request, access| match access.cluster() {
-    Ok(()) => Verdict::Allowed,
+    Ok(()) => AccessResult::Allowed,
     Err(code) => {
         let partition = |index: &i32| {
             let result = PartitionResult::default().with_partition_id(*index);
@@ -366,7 +366,7 @@ authorized!(ElectLeadersRequest => ElectLeadersResponse, |request, access| match
         });
         let answer = ElectLeadersResponse::default().with_replica_election_results(topics.collect());
         // Version 0 has no top-level error code.
-        Verdict::Denied(if access.version == 0 { answer } else { answer.with_error_code(code.code()) })
+        AccessResult::Denied(if access.version == 0 { answer } else { answer.with_error_code(code.code()) })
     }
 });
 
@@ -396,7 +396,7 @@ authorized!(DeleteAclsRequest => DeleteAclsResponse, |request, access| {
 });
 
 authorized!(AlterPartitionReassignmentsRequest => AlterPartitionReassignmentsResponse, |request, access| {
-    let Err(code) = access.cluster() else { return Verdict::Allowed };
+    let Err(code) = access.cluster() else { return AccessResult::Allowed };
     let responses = request.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|partition| {
             let result = ReassignablePartitionResponse::default().with_partition_index(partition.partition_index);
@@ -405,21 +405,21 @@ authorized!(AlterPartitionReassignmentsRequest => AlterPartitionReassignmentsRes
         ReassignableTopicResponse::default().with_name(topic.name.clone()).with_partitions(partitions.collect())
     });
     let answer = AlterPartitionReassignmentsResponse::default().with_error_code(code.code()).with_error_message(None);
-    Verdict::Denied(answer.with_responses(responses.collect()))
+    AccessResult::Denied(answer.with_responses(responses.collect()))
 });
 
 authorized!(DescribeUserScramCredentialsRequest => DescribeUserScramCredentialsResponse, |request, access| {
-    let Err(code) = access.cluster() else { return Verdict::Allowed };
+    let Err(code) = access.cluster() else { return AccessResult::Allowed };
     let results = request.users.iter().flatten().map(|_| {
         let result = DescribeUserScramCredentialsResult::default().with_error_code(code.code());
         result.with_error_message(None)
     });
     let answer = DescribeUserScramCredentialsResponse::default().with_error_code(code.code()).with_error_message(None);
-    Verdict::Denied(answer.with_results(results.collect()))
+    AccessResult::Denied(answer.with_results(results.collect()))
 });
 
 authorized!(AlterUserScramCredentialsRequest => AlterUserScramCredentialsResponse, |request, access| {
-    let Err(code) = access.cluster() else { return Verdict::Allowed };
+    let Err(code) = access.cluster() else { return AccessResult::Allowed };
     let deleted = request.deletions.iter().map(|deletion| &deletion.name);
     let users: BTreeSet<_> = deleted.chain(request.upsertions.iter().map(|upsertion| &upsertion.name)).collect();
     let result = |user: &StrBytes| {
@@ -427,7 +427,7 @@ authorized!(AlterUserScramCredentialsRequest => AlterUserScramCredentialsRespons
         result.with_error_code(code.code()).with_error_message(None)
     };
     let results = users.into_iter().map(result).collect();
-    Verdict::Denied(AlterUserScramCredentialsResponse::default().with_results(results))
+    AccessResult::Denied(AlterUserScramCredentialsResponse::default().with_results(results))
 });
 
 authorized!(AlterClientQuotasRequest => AlterClientQuotasResponse, |request, access| {
@@ -459,18 +459,19 @@ authorized!(FindCoordinatorRequest => FindCoordinatorResponse, |request, access|
             });
             let denied: Vec<Coordinator> = denied.collect();
             if denied.is_empty() {
-                Verdict::Allowed
+                AccessResult::Allowed
             } else if request.coordinator_keys.is_empty() {
                 // The handler would create the internal topic.
-                Verdict::Denied(FindCoordinatorResponse::default().with_coordinators(denied))
+                AccessResult::Denied(FindCoordinatorResponse::default().with_coordinators(denied))
             } else {
-                Verdict::Partly(Box::new(|answer: &mut FindCoordinatorResponse| answer.coordinators.extend(denied)))
+                AccessResult::Partly(Box::new(|answer: &mut FindCoordinatorResponse|
+                    answer.coordinators.extend(denied)))
             }
         }
-        Some(Ok(())) => Verdict::Allowed,
+        Some(Ok(())) => AccessResult::Allowed,
         Some(Err(code)) => {
             let answer = FindCoordinatorResponse::default().with_error_code(code.code()).with_error_message(None);
-            Verdict::Denied(answer.with_node_id(BrokerId(-1)).with_port(-1))
+            AccessResult::Denied(answer.with_node_id(BrokerId(-1)).with_port(-1))
         }
     }
 });
@@ -489,16 +490,16 @@ authorized!(DeleteGroupsRequest => DeleteGroupsResponse, |request, access| {
 
 authorized!(ListGroupsRequest => ListGroupsResponse, |_request, access| {
     if let Err(code) = access.check_fault(None) {
-        return Verdict::Denied(ListGroupsResponse::default().with_error_code(code.code()));
+        return AccessResult::Denied(ListGroupsResponse::default().with_error_code(code.code()));
     }
     let access = access.clone();
-    Verdict::Partly(Box::new(move |answer: &mut ListGroupsResponse| {
+    AccessResult::Partly(Box::new(move |answer: &mut ListGroupsResponse| {
         answer.groups.retain(|group| access.may_see(ResourceType::Group, &group.group_id));
     }))
 });
 
 /// Checks a topic of the offset APIs. Their later versions carry only an ID.
-fn check_offset_topic(access: &Access, name: &str, aside: &bridge::Aside) -> Result<(), ErrorCode> {
+fn check_offset_topic(access: &Access, name: &str, aside: &bridge::UnknownTaggedFields) -> Result<(), ErrorCode> {
     let id = bridge::carried_id(aside, bridge::TOPIC_ID);
     access.topic_or_unknown_id(name, id.unwrap_or(TopicId::ZERO), id.is_some())
 }
@@ -523,7 +524,7 @@ authorized!(OffsetCommitRequest => OffsetCommitResponse, |request, access| {
 });
 
 authorized!(OffsetDeleteRequest => OffsetDeleteResponse, |request, access| match access.group(&request.group_id) {
-    Err(code) => Verdict::Denied(OffsetDeleteResponse::default().with_error_code(code.code())),
+    Err(code) => AccessResult::Denied(OffsetDeleteResponse::default().with_error_code(code.code())),
     Ok(()) => take_denied(
         &mut request.topics,
         |topic| access.topic(&topic.name),
@@ -568,9 +569,9 @@ authorized!(OffsetFetchRequest => OffsetFetchResponse, |request, access| {
         let all = request.topics.is_none();
         return match group {
             Err(code) if access.version >= 2 => {
-                Verdict::Denied(OffsetFetchResponse::default().with_error_code(code.code()))
+                AccessResult::Denied(OffsetFetchResponse::default().with_error_code(code.code()))
             }
-            _ => Verdict::Partly(Box::new(move |answer: &mut OffsetFetchResponse| {
+            _ => AccessResult::Partly(Box::new(move |answer: &mut OffsetFetchResponse| {
                 let access = if all { access.filtering() } else { access };
                 let check = |topic: &OffsetFetchResponseTopic| group.and_then(|()| access.topic(&topic.name));
                 hide_offsets!(answer.topics, all, check);
@@ -579,7 +580,7 @@ authorized!(OffsetFetchRequest => OffsetFetchResponse, |request, access| {
     }
     let denied = take(&mut request.groups, |group| access.group(&group.group_id));
     let all: Vec<bool> = request.groups.iter().map(|group| group.topics.is_none()).collect();
-    Verdict::Partly(Box::new(move |answer: &mut OffsetFetchResponse| {
+    AccessResult::Partly(Box::new(move |answer: &mut OffsetFetchResponse| {
         for (group, all) in answer.groups.iter_mut().zip(all) {
             let access = if all { &access.filtering() } else { &access };
             let check = |topic: &OffsetFetchResponseTopics| {
@@ -600,7 +601,7 @@ authorized!(ProduceRequest => ProduceResponse, |request, access| {
     let transaction = transactional_id.map_or(Ok(()), |id| access.check(ResourceType::TransactionalId, id));
     take_denied(
         &mut request.topic_data,
-        |topic| transaction.and_then(|()| access.produced_or_fetched(&topic.name, topic.topic_id.into())),
+        |topic| transaction.and_then(|()| access.check_produce_or_fetch(&topic.name, topic.topic_id.into())),
         |answer: &mut ProduceResponse, topic, code| {
             let partitions = topic.partition_data.iter().map(|partition| {
                 let result = PartitionProduceResponse::default().with_index(partition.index).with_base_offset(-1);
@@ -674,7 +675,7 @@ authorized!(DescribeProducersRequest => DescribeProducersResponse, |request, acc
 authorized!(CreateTopicsRequest => CreateTopicsResponse, |request, access| {
     let denied = take(&mut request.topics, |topic| access.topic(&topic.name));
     let access = access.clone();
-    Verdict::Partly(Box::new(move |answer: &mut CreateTopicsResponse| {
+    AccessResult::Partly(Box::new(move |answer: &mut CreateTopicsResponse| {
         // Before version 5 the response does not include topic configs.
         let may_not_see =
             |name: &str| access.version >= 5 && !access.may(Operation::DescribeConfigs, ResourceType::Topic, name);
@@ -720,7 +721,7 @@ authorized!(DeleteTopicsRequest => DeleteTopicsResponse, |request, access| {
     let by_either = take(&mut request.topics, |topic| {
         check(topic.name.as_ref().map_or("", |name| name.as_str()), topic.topic_id.into())
     });
-    Verdict::Partly(Box::new(move |answer: &mut DeleteTopicsResponse| {
+    AccessResult::Partly(Box::new(move |answer: &mut DeleteTopicsResponse| {
         answer.responses.extend(by_name.into_iter().map(|(name, code)| result(Some(name), Uuid::nil(), code)));
         answer.responses.extend(by_either.into_iter().map(|(topic, code)| result(topic.name, topic.topic_id, code)));
     }))

@@ -11,16 +11,20 @@ use crate::context::{Connection, Context, Services};
 use ottla_coordinator::group::{GroupId, MemberId, MemberStillConnected};
 
 /// Watches the connection of a member that leaves its group without giving a reason.
-pub(crate) struct DepartureWatch {
+pub(crate) struct MemberDisconnectWatch {
     services: Weak<Services>,
     connection: Weak<Connection>,
     notice: MemberStillConnected,
 }
 
-impl DepartureWatch {
-    pub(crate) fn new(ctx: &Context, group: &GroupId, member_id: &MemberId) -> DepartureWatch {
+impl MemberDisconnectWatch {
+    pub(crate) fn new(ctx: &Context, group: &GroupId, member_id: &MemberId) -> MemberDisconnectWatch {
         let notice = MemberStillConnected { group: group.clone(), member_id: member_id.clone() };
-        DepartureWatch { services: Arc::downgrade(&ctx.services), connection: Arc::downgrade(&ctx.connection), notice }
+        MemberDisconnectWatch {
+            services: Arc::downgrade(&ctx.services),
+            connection: Arc::downgrade(&ctx.connection),
+            notice,
+        }
     }
 
     /// Starts the watch after the member has left. If its connection stays open, the coordinator is notified.

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 pub use self::codec::DispatchOutcome;
 use crate::context::{Connection, Context, Services};
-use crate::forward::{self, Forwarded};
+use crate::forward::{self, ForwardOutcome};
 use crate::handlers::api_versions;
 use crate::reply::Reply;
 use crate::sasl_session::Admission;
@@ -27,7 +27,7 @@ use ottla_broker::diagnostics::refusals::NO_API;
 use ottla_broker::quotas::Resource;
 use ottla_wire::PRIVATE_API;
 use ottla_wire::header;
-use ottla_wire::reply::{Body, Response, ResponseTo};
+use ottla_wire::reply::{Body, Response, ResponseContext};
 
 /// Handles one frame. When this returns, all work that must follow the connection's request order is complete.
 pub async fn dispatch(services: Arc<Services>, connection: Arc<Connection>, frame: Bytes) -> DispatchOutcome {
@@ -41,7 +41,7 @@ pub async fn dispatch(services: Arc<Services>, connection: Arc<Connection>, fram
                 tracing::info!(connection = connection.id, peer = %connection.peer, "connection closed: {why}");
                 let key =
                     connection.refusal(connection.client_id(), NO_API, ErrorCode::SaslAuthenticationFailed.name());
-                services.note_failed_login(key, Some(&connection.principal().name), why);
+                services.record_failed_login(key, Some(&connection.principal().name), why);
                 return DispatchOutcome::Close;
             }
         }
@@ -54,7 +54,7 @@ pub async fn dispatch(services: Arc<Services>, connection: Arc<Connection>, fram
     let admitted = match admit_old(&frame, connection.controller || is_envelope, || services.serves_old_versions()) {
         Ok(admitted) => admitted,
         Err(refusal) => {
-            services.note_unreadable(&connection, &frame, &refusal);
+            services.record_malformed(&connection, &frame, &refusal);
             return DispatchOutcome::Close;
         }
     };
@@ -114,7 +114,7 @@ async fn dispatch_admitted(
                 not_controller,
                 ..Context::new(services, connection, request, request_bytes, received)
             };
-            ctx.note_request();
+            ctx.record_request();
             match with_faults::target(&ctx) {
                 Some(target) => Box::pin(with_faults::handle(ctx, target, api, frame, body)).await,
                 None if is_for_controller(&ctx, api) => Box::pin(run_on_controller(ctx, api, frame, body)).await,
@@ -123,7 +123,7 @@ async fn dispatch_admitted(
         }
         Admitted::AdminRequest { request, body } => {
             let ctx = Context { spent, ..Context::new(services, connection, request, request_bytes, received) };
-            ctx.note_request();
+            ctx.record_request();
             admin::handle(ctx, body)
         }
         Admitted::UnknownApiVersions { correlation_id } => api_versions::reject_unknown_version(correlation_id),
@@ -171,7 +171,7 @@ async fn quorum_message(services: Arc<Services>, connection: Arc<Connection>, fr
         Err(malformed) => malformed.to_string(),
         Ok((request, body)) => match services.metadata.peer_message(body).await {
             Ok(response) => {
-                return Response::with_body(ResponseTo::from(&request), Body::from_parts(vec![response])).ok();
+                return Response::with_body(ResponseContext::from(&request), Body::from_parts(vec![response])).ok();
             }
             Err(refused) => refused.to_string(),
         },
@@ -185,22 +185,22 @@ async fn quorum_message(services: Arc<Services>, connection: Arc<Connection>, fr
 async fn forwarded(ctx: Context, api: &'static Api, frame: Bytes, body: Bytes) -> Option<Response> {
     loop {
         let outcome = match gated_requests::is_rejected(&ctx, &body) {
-            true => Forwarded::NotTaken,
+            true => ForwardOutcome::NotTaken,
             false => forward::forward(&ctx, frame.clone()).await,
         };
         match outcome {
-            Forwarded::Answered(response) => {
+            ForwardOutcome::Answered(response) => {
                 ctx.services.api_stats.answered(api.key, ctx.services.env.now() - ctx.received);
-                ctx.note_forwarded(api, body, &response);
+                ctx.record_forwarded(api, body, &response);
                 return Some(response);
             }
-            Forwarded::NotTaken => {
+            ForwardOutcome::NotTaken => {
                 let reply = (api.run)(ctx.clone(), body.clone()).await.response().await;
                 if !forward::may_retry(&ctx).await {
                     return reply;
                 }
             }
-            Forwarded::Lost => return None,
+            ForwardOutcome::Lost => return None,
         }
     }
 }
@@ -213,12 +213,12 @@ mod tests {
     use super::*;
     use crate::table;
     use ottla_wire::generate::Generator;
-    use ottla_wire::header::RequestHead;
+    use ottla_wire::header::WireRequestHeader;
     use ottla_wire::schema;
 
     fn frame(api_key: i16, version: i16, body: &[u8]) -> Bytes {
         let mut frame = BytesMut::new();
-        let head = RequestHead { api_key, version, correlation_id: 1, client_id: Arc::from("test") };
+        let head = WireRequestHeader { api_key, version, correlation_id: 1, client_id: Arc::from("test") };
         header::put_request(&mut frame, &head);
         frame.extend_from_slice(body);
         frame.freeze()
@@ -272,7 +272,7 @@ mod tests {
 
     #[test]
     fn the_answer_to_an_unknown_version_is_readable_by_the_oldest_client() {
-        let to = ResponseTo { api_key: table::API_VERSIONS, version: 0, correlation_id: 9 };
+        let to = ResponseContext { api_key: table::API_VERSIONS, version: 0, correlation_id: 9 };
         let response = encode(to, api_versions::unknown_version()).unwrap();
         let mut outgoing = ottla_wire::reply::Outgoing::default();
         outgoing.push(response);

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
-use ottla_wire::header::RequestHead;
+use ottla_wire::header::WireRequestHeader;
 
 /// The maximum number of faults in a table. Exhausted faults are evicted to make space for new ones.
 pub const REQUEST_FAULTS_MAX: usize = 1000;
@@ -97,7 +97,7 @@ pub(crate) struct FaultTarget {
 
 impl FaultTarget {
     /// Returns `None` if no fault matches this request.
-    pub(crate) fn of(faults: &Arc<RequestFaults>, node: BrokerId, request: &RequestHead) -> Option<FaultTarget> {
+    pub(crate) fn of(faults: &Arc<RequestFaults>, node: BrokerId, request: &WireRequestHeader) -> Option<FaultTarget> {
         let faults = Arc::clone(faults);
         let client_id = Arc::clone(&request.client_id);
         let target = FaultTarget { faults, api_key: request.api_key, node, client_id, error: OnceLock::new() };
@@ -124,7 +124,7 @@ impl FaultTarget {
     }
 
     /// Returns a copy whose injected error applies to all topics, or `None` if no error was injected.
-    pub(crate) fn refused_whole(&self) -> Option<Arc<FaultTarget>> {
+    pub(crate) fn for_all_topics(&self) -> Option<Arc<FaultTarget>> {
         let faults = Arc::clone(&self.faults);
         let client_id = Arc::clone(&self.client_id);
         let error = OnceLock::from((self.error.get()?.0, None));

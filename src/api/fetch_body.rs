@@ -17,7 +17,7 @@ use ottla_wire::reply::{Body, streamed_body};
 
 /// The first version in which a response includes the current leader of partitions that this broker does not lead
 /// (KIP-951).
-pub const NAMES_LEADERS_SINCE: i16 = 16;
+pub const CURRENT_LEADER_SINCE: i16 = 16;
 
 /// Up to this many bytes of batches are copied into a response, which is cheaper than a slice for each.
 const COPIED_BYTES_MAX: usize = 3 << 10;
@@ -72,7 +72,7 @@ impl FetchedPartition {
 }
 
 /// A complete Fetch response.
-pub struct Fetched {
+pub struct FetchResponseBody {
     pub throttle_time_ms: i32,
     pub error: ErrorCode,
     pub session_id: i32,
@@ -96,7 +96,7 @@ pub(super) struct BodyWriter {
     partitions: usize,
 }
 
-impl Fetched {
+impl FetchResponseBody {
     /// Encodes the response as consecutive slices.
     pub fn encode(self, version: i16) -> Vec<Bytes> {
         self.encode_for(version, false)
@@ -126,7 +126,7 @@ impl Fetched {
         for partitions in topics {
             body.topic(partitions);
         }
-        body.last_tags(&self.nodes, confirms_durable_ends);
+        body.write_top_level_tags(&self.nodes, confirms_durable_ends);
         body
     }
 }
@@ -220,7 +220,7 @@ impl BodyWriter {
         }
         self.records(part.batches);
         if self.flexible() {
-            let leader = part.leader.filter(|_| self.version >= NAMES_LEADERS_SINCE);
+            let leader = part.leader.filter(|_| self.version >= CURRENT_LEADER_SINCE);
             self.current.put_u8(u8::from(part.diverging.is_some()) + u8::from(leader.is_some()));
             if let Some(diverging) = part.diverging {
                 // Tag 0, then its size (epoch, end offset, no nested tags).
@@ -240,15 +240,15 @@ impl BodyWriter {
     }
 
     /// Writes the top-level tagged fields: the node endpoints, if there are any, and the private field for a follower.
-    fn last_tags(&mut self, nodes: &[Node], confirms_durable_ends: bool) {
+    fn write_top_level_tags(&mut self, nodes: &[Node], confirms_durable_ends: bool) {
         if !self.flexible() {
             return;
         }
-        let has_nodes = self.version >= NAMES_LEADERS_SINCE && !nodes.is_empty();
+        let has_nodes = self.version >= CURRENT_LEADER_SINCE && !nodes.is_empty();
         self.current.put_u8(u8::from(has_nodes) + u8::from(confirms_durable_ends));
         if has_nodes {
             let mut field = BodyWriter::new(self.version);
-            field.node_list(nodes);
+            field.write_nodes(nodes);
             // Tag 0, then its size.
             self.current.put_u8(0);
             self.varint(field.current.len() as u32);
@@ -261,7 +261,7 @@ impl BodyWriter {
     }
 
     /// Writes an array of nodes.
-    pub(super) fn node_list(&mut self, nodes: &[Node]) {
+    pub(super) fn write_nodes(&mut self, nodes: &[Node]) {
         self.count(nodes.len());
         for node in nodes {
             self.current.put_i32(node.id.0);
@@ -423,7 +423,7 @@ mod tests {
         for version in 4..=18 {
             let partitions = (0..3).map(|index| part("t", index, version)).collect();
             let error = ErrorCode::None;
-            let fetched = Fetched { throttle_time_ms: 8, error, session_id: 42, partitions, nodes: nodes() };
+            let fetched = FetchResponseBody { throttle_time_ms: 8, error, session_id: 42, partitions, nodes: nodes() };
             assert_eq!(fetched.encode(version).concat(), by_crate(version), "version {version}");
         }
     }

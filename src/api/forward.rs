@@ -21,9 +21,9 @@ use tokio::time::Instant;
 use crate::context::{Connection, Context};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_broker::principal::Principal;
-use ottla_peer::PeerFailed;
-use ottla_wire::header::{self, RequestHead};
-use ottla_wire::reply::{Response, ResponseTo};
+use ottla_peer::PeerRequestError;
+use ottla_wire::header::{self, WireRequestHeader};
+use ottla_wire::reply::{Response, ResponseContext};
 
 /// Timeout for finding a controller that accepts a request, and for its response (`request.timeout.ms`).
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -32,7 +32,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY: Duration = Duration::from_millis(50);
 
 /// The outcome of forwarding a request.
-pub enum Forwarded {
+pub enum ForwardOutcome {
     /// The controller's response.
     Answered(Response),
     /// No controller accepted the request. Its handler runs locally, and rejects it unless this node has become the
@@ -60,30 +60,32 @@ pub async fn may_retry(ctx: &Context) -> bool {
 
 /// Sends the request in `frame` to the active controller, retrying until a controller accepts it or the deadline has
 /// passed.
-pub async fn forward(ctx: &Context, frame: Bytes) -> Forwarded {
+pub async fn forward(ctx: &Context, frame: Bytes) -> ForwardOutcome {
     let services = &ctx.services;
     let deadline = deadline(ctx);
     let request = envelope(frame, &ctx.principal, ctx.connection.peer.ip());
     loop {
         let left = deadline.saturating_duration_since(services.env.now());
         if left.is_zero() || services.metadata.is_active() {
-            return Forwarded::NotTaken;
+            return ForwardOutcome::NotTaken;
         }
         if let Some((node, address)) = services.metadata.active_controller() {
             let peer = services.forwarding.peer(services.metadata.connector(), address);
             match peer.call(0, &request, left).await {
                 Ok(reply) => match open(ctx, reply) {
-                    EnvelopeContent::Response(response) => return Forwarded::Answered(response),
+                    EnvelopeContent::Response(response) => return ForwardOutcome::Answered(response),
                     EnvelopeContent::NotController => {}
                     EnvelopeContent::Refused(code) => {
                         tracing::warn!(%node, code, "the controller rejected a forwarded request");
-                        return Forwarded::Lost;
+                        return ForwardOutcome::Lost;
                     }
                 },
-                Err(PeerFailed::NotSent(why)) => tracing::debug!(%node, why, "no connection to the controller yet"),
-                Err(PeerFailed::Unanswered(why)) => {
+                Err(PeerRequestError::NotSent(why)) => {
+                    tracing::debug!(%node, why, "no connection to the controller yet")
+                }
+                Err(PeerRequestError::Unanswered(why)) => {
                     tracing::warn!(%node, why, "no response from the controller to a forwarded request");
-                    return Forwarded::Lost;
+                    return ForwardOutcome::Lost;
                 }
             }
         }
@@ -92,27 +94,27 @@ pub async fn forward(ctx: &Context, frame: Bytes) -> Forwarded {
 }
 
 /// Sends `request`, which is a part of the request of `ctx`, to the active controller. `None` as for
-/// [`Forwarded::NotTaken`]; `RequestTimedOut` if it may have taken effect.
+/// [`ForwardOutcome::NotTaken`]; `RequestTimedOut` if it may have taken effect.
 pub async fn forward_part<Q: Request>(
     ctx: &Context,
     version: i16,
     request: &Q,
 ) -> Result<Option<Q::Response>, ApiError> {
     let failed = |why: String| ApiError::new(ErrorCode::UnknownServerError, why);
-    let head = RequestHead { api_key: Q::KEY, version, ..ctx.request.clone() };
+    let head = WireRequestHeader { api_key: Q::KEY, version, ..ctx.request.clone() };
     let mut frame = BytesMut::new();
     header::put_request(&mut frame, &head);
     frame.extend_from_slice(&ottla_peer::encode(version, request).map_err(failed)?);
     let part = Context { request: head, ..ctx.clone() };
     match forward(&part, frame.freeze()).await {
-        Forwarded::Answered(response) => {
+        ForwardOutcome::Answered(response) => {
             let reply = response.without_size();
             let parsed = header::parse_response(&reply, Q::KEY, version);
             let (_, body) = parsed.map_err(|malformed| failed(malformed.to_string()))?;
             ottla_peer::decode::<Q>(version, body).map(Some).map_err(failed)
         }
-        Forwarded::NotTaken => Ok(None),
-        Forwarded::Lost => Err(ErrorCode::RequestTimedOut.into()),
+        ForwardOutcome::NotTaken => Ok(None),
+        ForwardOutcome::Lost => Err(ErrorCode::RequestTimedOut.into()),
     }
 }
 
@@ -130,7 +132,7 @@ fn open(ctx: &Context, reply: EnvelopeResponse) -> EnvelopeContent {
             let version = ctx.request.version;
             let correlation_id = ctx.request.correlation_id;
             let response = Response::forwarded(data);
-            let wait_ms = response.throttle_time(ResponseTo { api_key, version, correlation_id });
+            let wait_ms = response.throttle_time(ResponseContext { api_key, version, correlation_id });
             if wait_ms > 0 {
                 let wait = Duration::from_millis(u64::try_from(wait_ms).unwrap_or(0));
                 ctx.connection.throttled_until.extend(ctx.services.env.now() + wait);

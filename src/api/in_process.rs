@@ -30,11 +30,11 @@ use ottla_base::ids::BrokerId;
 use ottla_broker::image_routes::{ImageRoutes, address_of};
 use ottla_broker::principal::Principal;
 use ottla_client::{
-    Address, BrokerAddress, ClientError, Destination, EncodedRequest, KafkaClient, PeerFailed, Refusal, Routes,
+    Address, BrokerAddress, ClientError, Destination, EncodedRequest, KafkaClient, PeerRequestError, Refusal, Routes,
     Transport,
 };
-use ottla_wire::header::{self, RequestHead};
-use ottla_wire::reply::{Response, ResponseTo};
+use ottla_wire::header::{self, WireRequestHeader};
+use ottla_wire::reply::{Response, ResponseContext};
 
 /// The bit that is set in the connection IDs of in-process clients. Listeners number their connections from zero.
 const IN_PROCESS_ID: u64 = 1 << 63;
@@ -71,7 +71,7 @@ pub fn in_process_client(
         client_id: client_id.into(),
         turn: Arc::default(),
         envelopes: KafkaClient::routed_by(routes, services.connector.clone(), broker_envelope::CLIENT_ID),
-        remote_turns: Mutex::default(),
+        remote_locks: Mutex::default(),
     };
     // The client learns its routes from Metadata requests rather than from the image, so that it sees only what its
     // principal is authorized to see.
@@ -89,12 +89,12 @@ struct DispatchTransport {
     turn: Arc<tokio::sync::Mutex<()>>,
     /// Connections dedicated to this client, so that its waiting fetches do not delay other clients.
     envelopes: KafkaClient,
-    remote_turns: Mutex<BTreeMap<BrokerId, RemoteTurn>>,
+    remote_locks: Mutex<BTreeMap<BrokerId, RemoteSendLock>>,
 }
 
 /// Held while an envelope to one broker is in flight. It stores when the throttle time last reported by that broker
 /// ends.
-type RemoteTurn = Arc<tokio::sync::Mutex<Option<Instant>>>;
+type RemoteSendLock = Arc<tokio::sync::Mutex<Option<Instant>>>;
 
 /// Resolves routes through a weak reference to the broker, so it works only while the broker runs. A strong reference
 /// to the metadata would keep its directory locked.
@@ -133,20 +133,21 @@ impl Transport for DispatchTransport {
                     "acks=0 is not supported for the broker's built-in producer: use acks=1 or acks=all".into(),
                 ));
             }
-            let head = RequestHead { api_key, version, correlation_id: 0, client_id: Arc::clone(&self.client_id) };
+            let head =
+                WireRequestHeader { api_key, version, correlation_id: 0, client_id: Arc::clone(&self.client_id) };
             let mut frame = BytesMut::new();
             header::put_request(&mut frame, &head);
             frame.extend_from_slice(&body);
             let failed = |failure| ClientError::NoResponse { broker: broker.clone(), api: api_key, failure };
-            let unanswered = |why: &str| failed(PeerFailed::Unanswered(format!("{}: {why}", broker.address)));
+            let unanswered = |why: &str| failed(PeerRequestError::Unanswered(format!("{}: {why}", broker.address)));
             let exchange = async {
                 match broker.id.filter(|id| *id != self.node) {
-                    _ if self.env.has_ended() => Err(failed(PeerFailed::NotSent(STOPPED.into()))),
+                    _ if self.env.has_ended() => Err(failed(PeerRequestError::NotSent(STOPPED.into()))),
                     Some(other) => {
                         let sent = self.send_envelope(other, head.clone(), frame.freeze(), timeout).await;
                         sent.unwrap_or_else(|| Err(unanswered(STOPPED)))
                     }
-                    None => self.dispatch_here(api_key, frame.freeze()).await.map_err(failed),
+                    None => self.dispatch_locally(api_key, frame.freeze()).await.map_err(failed),
                 }
             };
             let response =
@@ -159,17 +160,17 @@ impl Transport for DispatchTransport {
 
 impl DispatchTransport {
     /// Dispatches a request on this broker. Returns the header and body of its response.
-    async fn dispatch_here(&self, api_key: i16, frame: Bytes) -> Result<Bytes, PeerFailed> {
+    async fn dispatch_locally(&self, api_key: i16, frame: Bytes) -> Result<Bytes, PeerRequestError> {
         let turn = Arc::clone(&self.turn).lock_owned().await;
         while let Some(until) = self.connection.throttled_until.get(|| self.env.now()) {
             self.env.sleep_until(until).await;
         }
         let services = self.services.upgrade().filter(|_| !self.env.has_ended());
-        let services = services.ok_or_else(|| PeerFailed::NotSent(STOPPED.into()))?;
+        let services = services.ok_or_else(|| PeerRequestError::NotSent(STOPPED.into()))?;
         let bytes_max = services.config.load().broker().socket_request_max_bytes;
         if frame.len() > usize::try_from(bytes_max).unwrap_or(0) {
             let why = format!("a request of {} bytes exceeds socket.request.max.bytes", frame.len());
-            return Err(PeerFailed::NotSent(why));
+            return Err(PeerRequestError::NotSent(why));
         }
         let connection = Arc::clone(&self.connection);
         let task = Box::pin(async move {
@@ -183,7 +184,7 @@ impl DispatchTransport {
             Ok(outcome) => outcome.response().await,
             Err(_) => None,
         };
-        let closed = || PeerFailed::Unanswered("the broker sent no response; see the broker log".into());
+        let closed = || PeerRequestError::Unanswered("the broker sent no response; see the broker log".into());
         response.map(|response| response.without_size()).ok_or_else(closed)
     }
 
@@ -192,11 +193,11 @@ impl DispatchTransport {
     async fn send_envelope(
         &self,
         broker: BrokerId,
-        head: RequestHead,
+        head: WireRequestHeader,
         frame: Bytes,
         timeout: Duration,
     ) -> Option<Result<Bytes, ClientError>> {
-        let turn = Arc::clone(self.remote_turns.lock().entry(broker).or_default());
+        let turn = Arc::clone(self.remote_locks.lock().entry(broker).or_default());
         let mut throttled_until = turn.lock_owned().await;
         if let Some(until) = *throttled_until {
             self.env.sleep_until(until).await;
@@ -214,7 +215,7 @@ impl DispatchTransport {
             let response = response.await?;
             let wait_ms = match head.api_key {
                 ADMIN_API => admin::throttle_time(&response),
-                _ => Response::forwarded(response.clone()).throttle_time(ResponseTo::from(&head)),
+                _ => Response::forwarded(response.clone()).throttle_time(ResponseContext::from(&head)),
             };
             let wait = u64::try_from(wait_ms).ok().filter(|wait_ms| *wait_ms > 0).map(Duration::from_millis);
             *throttled_until = wait.map(|wait| envelopes.env().now() + wait);

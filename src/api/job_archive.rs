@@ -17,7 +17,7 @@ use ottla_admin::jobs::JobDetails;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{JOB_ARCHIVE_TOPIC as TOPIC, TopicId};
 use ottla_broker::principal::Principal;
-use ottla_client::{ClientError, KafkaClient, TopicPlan, Visible};
+use ottla_client::{ClientError, IsolationLevel, KafkaClient, TopicPlan};
 use ottla_metadata::gate::features::TIER_INDEXES;
 use ottla_metadata::local_gate::check_features;
 use ottla_metadata::maintenance_broker;
@@ -28,10 +28,10 @@ use ottla_records::{BatchBuilder, records};
 const CLIENT_ID: &str = "ottla-orders";
 /// Completed jobs stay in the metadata until their number, or their total number of hashes and end offsets, exceeds
 /// these limits.
-const KEPT_JOBS_MAX: usize = 100;
-const KEPT_ENTRIES_MAX: usize = 1 << 15;
+const RETAINED_JOBS_MAX: usize = 100;
+const RETAINED_ENTRIES_MAX: usize = 1 << 15;
 const JOBS_PER_ROUND: usize = 256;
-const RETRY_PAUSE: Duration = Duration::from_secs(2);
+const RETRY_BACKOFF: Duration = Duration::from_secs(2);
 const SETTINGS: [(&str, &str); 6] = [
     ("cleanup.policy", "compact"),
     ("remote.storage.enable", "false"),
@@ -48,7 +48,7 @@ pub(crate) fn own_client(services: &Arc<Services>) -> KafkaClient {
 
 /// Archives jobs while this is the active broker with the lowest ID, and loads the archived jobs that its logs have not
 /// applied yet.
-pub async fn keep_job_archive(services: Arc<Services>) {
+pub async fn run_job_archiver(services: Arc<Services>) {
     let mut images = services.metadata.watch();
     let needs = ArchivedJobs::of(&services.partitions);
     loop {
@@ -62,7 +62,7 @@ pub async fn keep_job_archive(services: Arc<Services>) {
             );
         }
         if outcome.is_err() || !ArchivedJobs::free_unneeded(&services.partitions) {
-            services.env.sleep(RETRY_PAUSE).await;
+            services.env.sleep(RETRY_BACKOFF).await;
             continue;
         }
         tokio::select! {
@@ -100,7 +100,7 @@ fn due_jobs(image: &ClusterImage) -> Vec<&JobState> {
     let later = image.orders.iter().filter(|state| ids.contains(&state.order.id));
     let complete: Vec<_> = later.take_while(|state| state.completed_ms.is_some()).take(JOBS_PER_ROUND).collect();
     let entries: usize = complete.iter().map(|state| state.order.hashes.len() + state.order.ends.len()).sum();
-    if complete.len() > KEPT_JOBS_MAX || entries > KEPT_ENTRIES_MAX { complete } else { Vec::new() }
+    if complete.len() > RETAINED_JOBS_MAX || entries > RETAINED_ENTRIES_MAX { complete } else { Vec::new() }
 }
 
 async fn store(services: &Arc<Services>, image: &ClusterImage, jobs: &[&JobState]) -> Result<(), ClientError> {
@@ -164,7 +164,7 @@ pub(crate) async fn visit_archive(
     let Some((mut offset, _)) = client.offset_at(TOPIC, 0, next_id).await.map_err(api_error)? else { return Ok(()) };
     let (_, end) = client.ends(TOPIC, 0).await.map_err(api_error)?;
     while offset < end && next_id <= i64::from(*ids.end()) {
-        let fetched = client.fetch(TOPIC, 0, offset, Visible::Everything).await.map_err(api_error)?;
+        let fetched = client.fetch(TOPIC, 0, offset, IsolationLevel::Everything).await.map_err(api_error)?;
         let batches;
         (batches, offset) =
             fetched.ok_or_else(|| damaged("records were deleted".into()))?.data(offset).map_err(damaged)?;

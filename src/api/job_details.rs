@@ -1,6 +1,6 @@
 //! Converts a job in the cluster metadata into the job details that receipts and the archive contain. Pure.
 
-use ottla_admin::jobs::{JobAction, JobDetails, JobEnd, JobWork, to_hex};
+use ottla_admin::jobs::{JobAction, JobDetails, JobEndOffset, JobWork, to_hex};
 use ottla_metadata::{ClusterImage, JobKind, JobReport, JobState, awaited_by};
 
 /// Returns all details of a job, including its salt and hashes.
@@ -25,7 +25,7 @@ pub(crate) fn details_of(image: &ClusterImage, state: &JobState) -> JobDetails {
         keys: if job.kind.erases() { job.hashes.len() } else { 0 },
         salt: if shows_hashes { to_hex(job.salt) } else { String::new() },
         hashes: job.hashes.iter().filter(|_| shows_hashes).copied().map(to_hex).collect(),
-        ends: (0..).zip(&job.ends).map(|(partition, &(end, epoch))| JobEnd { partition, end, epoch }).collect(),
+        ends: (0..).zip(&job.ends).map(|(partition, &(end, epoch))| JobEndOffset { partition, end, epoch }).collect(),
         nodes: state.nodes.iter().map(|(node, report)| (node.0, work_of(report))).collect(),
         departed: departed.map(|id| id.0).collect(),
         awaited: awaited.iter().map(|id| (id.0, image.brokers.by_id(*id).is_none_or(|it| it.fenced))).collect(),

@@ -9,7 +9,7 @@ use ottla_base::error::ApiError;
 type CommandHandler = Box<dyn Fn(MirrorCommand) -> BoxFuture<'static, Result<Vec<String>, ApiError>> + Send + Sync>;
 
 /// The callbacks that control mirrors and report their state. Neither checks the client's permissions.
-pub struct MirrorDesk {
+pub struct MirrorControl {
     pub order: CommandHandler,
     pub report: Box<dyn Fn() -> MirrorsReport + Send + Sync>,
 }

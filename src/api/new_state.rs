@@ -28,14 +28,14 @@ use ottla_security::acl::Acl;
 const PRODUCERS: &str = "producer IDs and transactional IDs";
 const GROUPS: &str = "groups and offsets";
 /// The metadata of an existing offset may always grow to this size.
-const USUAL_METADATA_BYTES: usize = 256;
+const TYPICAL_METADATA_BYTES: usize = 256;
 /// An existing member may always join again with this much metadata.
-const USUAL_OFFER_BYTES: usize = 16 << 10;
+const TYPICAL_JOIN_BYTES: usize = 16 << 10;
 
 /// Rejects the first batch of a producer in a partition if there is no memory for its state.
 pub(crate) fn admit_producer(ctx: &Context, partition: &Partition, batch: &[u8]) -> Result<(), ApiError> {
     let state = &ctx.services.env.memory().producers;
-    if state.is_ample() {
+    if state.has_headroom() {
         return Ok(());
     }
     let header = BatchHeader::parse(batch).ok().filter(BatchHeader::has_producer);
@@ -52,8 +52,10 @@ pub(crate) fn admit_transaction(
 ) -> Result<(), ApiError> {
     let state = &ctx.services.env.memory().producers;
     let image = ctx.services.metadata.image();
-    let ids =
-        topics.iter().filter(|_| !state.is_ample()).filter_map(|it| Some((image.topics.by_name(&it.topic)?.id, it)));
+    let ids = topics
+        .iter()
+        .filter(|_| !state.has_headroom())
+        .filter_map(|it| Some((image.topics.by_name(&it.topic)?.id, it)));
     let ids =
         ids.flat_map(|(topic, it)| it.partitions.iter().map(move |&partition| TopicIdPartition { topic, partition }));
     match ids.filter_map(|id| new_producer_bytes(&*ctx.services.partitions.hosted(id).ok()?, producer)).sum() {
@@ -66,7 +68,7 @@ pub(crate) async fn admit_transactional_id(ctx: &Context, id: &str) -> Result<()
     check_transactional_id(ctx, id)?;
     let state = &ctx.services.env.memory().producers;
     let coordinator = &ctx.services.transactions.coordinator;
-    if state.is_ample() || !matches!(coordinator.send(id, DescribeTransaction(id.into())).await, Ok(None)) {
+    if state.has_headroom() || !matches!(coordinator.send(id, DescribeTransaction(id.into())).await, Ok(None)) {
         return Ok(());
     }
     admit(ctx, state, PRODUCERS, TRANSACTIONAL_ID_BYTES + id.len())
@@ -80,7 +82,7 @@ pub(crate) async fn admit_member(
     offered_bytes: usize,
 ) -> Result<(), ApiError> {
     let state = &ctx.services.env.memory().members;
-    if !state.is_ample() && (is_new || offered_bytes > USUAL_OFFER_BYTES) {
+    if !state.has_headroom() && (is_new || offered_bytes > TYPICAL_JOIN_BYTES) {
         admit(ctx, state, "group members", MEMBER_BYTES + offered_bytes)?;
     }
     if is_new { admit_group(ctx, group).await } else { check_membership(ctx, group) }
@@ -90,7 +92,7 @@ pub(crate) async fn admit_member(
 pub(crate) async fn admit_group(ctx: &Context, group: &str) -> Result<(), ApiError> {
     check_membership(ctx, group)?;
     let state = &ctx.services.env.memory().groups;
-    if state.is_ample() {
+    if state.has_headroom() {
         return Ok(());
     }
     match ctx.services.groups.send(group, ReadGroupStandings::Of(group.into())).await {
@@ -106,7 +108,7 @@ pub(crate) async fn admit_offsets(ctx: &Context, group: &str, mut offsets: Check
         return offsets;
     }
     let state = &ctx.services.env.memory().groups;
-    if state.is_ample() {
+    if state.has_headroom() {
         return offsets;
     }
     let indexes = |topic: &CommitTopic| (topic.name.clone(), topic.partitions.iter().map(|it| it.index).collect());
@@ -143,7 +145,7 @@ fn reject_grown_metadata(stored: &[FetchedTopic], offsets: &mut CheckedOffsets) 
     let sizes: BTreeMap<_, _> = sizes.collect();
     let mut grown = BTreeSet::new();
     for topic in &offsets.known {
-        let bytes_max = |index| sizes.get(&(&topic.name, index)).map_or(0, |bytes| *bytes).max(USUAL_METADATA_BYTES);
+        let bytes_max = |index| sizes.get(&(&topic.name, index)).map_or(0, |bytes| *bytes).max(TYPICAL_METADATA_BYTES);
         let larger = topic.partitions.iter().filter(|it| it.metadata.len() > bytes_max(it.index));
         grown.extend(larger.map(|it| (topic.name.clone(), it.index)));
     }
@@ -171,7 +173,7 @@ pub(crate) fn admit_settings(
     let [before, after] =
         [&*current, &requested.alteration.applied(&current)].map(|it| memory_of_group(&requested.name, it));
     let more =
-        Some(after.saturating_sub(before)).filter(|more| before == 0 || *more > USUAL_METADATA_BYTES).unwrap_or(0);
+        Some(after.saturating_sub(before)).filter(|more| before == 0 || *more > TYPICAL_METADATA_BYTES).unwrap_or(0);
     admit_to_image(ctx, &image, more, *pending).inspect(|()| *pending += more)
 }
 

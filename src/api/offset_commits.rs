@@ -20,11 +20,11 @@ pub struct RequestedOffsets<'a> {
 pub struct CheckedOffsets {
     /// The offsets of partitions that exist.
     pub known: Vec<CommitTopic>,
-    pub refused: RefusedOffsets,
+    pub refused: RejectedOffsets,
 }
 
 /// The error code of each rejected partition of a request, in request order. `None` for an accepted partition.
-pub struct RefusedOffsets(Vec<Option<ErrorCode>>);
+pub struct RejectedOffsets(Vec<Option<ErrorCode>>);
 
 impl CheckedOffsets {
     pub fn new<'a>(image: &ClusterImage, topics: impl Iterator<Item = RequestedOffsets<'a>>) -> CheckedOffsets {
@@ -43,7 +43,7 @@ impl CheckedOffsets {
                 known.push(CommitTopic { name: topic.name.clone(), id: topic.id, partitions });
             }
         }
-        CheckedOffsets { known, refused: RefusedOffsets(refused) }
+        CheckedOffsets { known, refused: RejectedOffsets(refused) }
     }
 
     /// Removes the chosen partitions from the commit, and sets their error code to `code`.
@@ -60,7 +60,7 @@ impl CheckedOffsets {
     }
 }
 
-impl RefusedOffsets {
+impl RejectedOffsets {
     /// Returns an error code for each partition in request order. `outcome` covers only the accepted partitions.
     pub fn codes(self, outcome: Result<Vec<TopicOutcome>, ErrorCode>) -> impl Iterator<Item = ErrorCode> {
         let all_refused = outcome.as_ref().err().copied();
@@ -117,7 +117,7 @@ mod tests {
     const MISSING: Option<ErrorCode> = Some(ErrorCode::UnknownTopicOrPartition);
 
     fn codes(refused: [Option<ErrorCode>; 3], outcome: Result<Vec<TopicOutcome>, ErrorCode>) -> Vec<i16> {
-        RefusedOffsets(refused.to_vec()).codes(outcome).map(ErrorCode::code).collect()
+        RejectedOffsets(refused.to_vec()).codes(outcome).map(ErrorCode::code).collect()
     }
 
     #[test]

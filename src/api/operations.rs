@@ -8,7 +8,7 @@ use crate::authorizer::{Access, Permissions};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 /// The value of the field if the client did not request authorized operations.
-pub const NOT_ASKED: i32 = i32::MIN;
+pub const OPERATIONS_OMITTED: i32 = i32::MIN;
 
 /// Every operation on a resource of this type.
 const fn every(resource_type: ResourceType) -> i32 {
@@ -33,7 +33,7 @@ impl Permissions {
 
     /// Returns the client's authorized operations on a group, if it requested them.
     pub fn group_operations(&self, requested: bool, group: &str) -> i32 {
-        if requested { self.allowed_operations(ResourceType::Group, group) } else { NOT_ASKED }
+        if requested { self.allowed_operations(ResourceType::Group, group) } else { OPERATIONS_OMITTED }
     }
 
     /// Returns the client's authorized operations on the cluster, if it requested them. The set is empty if the client
@@ -46,7 +46,7 @@ impl Permissions {
         match requested {
             true if may_ask() => self.allowed_operations(ResourceType::Cluster, CLUSTER_NAME),
             true => 0,
-            false => NOT_ASKED,
+            false => OPERATIONS_OMITTED,
         }
     }
 }
@@ -61,6 +61,6 @@ mod tests {
         assert_eq!(every(ResourceType::Topic), 3576);
         assert_eq!(every(ResourceType::Cluster), 8096);
         assert_eq!(every(ResourceType::Group), 3400);
-        assert_eq!(NOT_ASKED, -2147483648);
+        assert_eq!(OPERATIONS_OMITTED, -2147483648);
     }
 }

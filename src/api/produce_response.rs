@@ -14,10 +14,10 @@ use crate::translate::text;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{PartitionIndex, TopicId};
 use ottla_broker::deadlines::millis;
-use ottla_partitions::{AppendRefused, Produced};
+use ottla_partitions::{AppendRejected, ProducedBatch};
 
 /// The result for one partition: an appended batch that awaits acknowledgement, or the reason why it was rejected.
-pub(super) type Appending = Result<Produced, AppendRefused>;
+pub(super) type PendingAppendResult = Result<ProducedBatch, AppendRejected>;
 
 /// The results for one topic of the request.
 pub(super) struct TopicAppends {
@@ -25,12 +25,12 @@ pub(super) struct TopicAppends {
     pub response: TopicProduceResponse,
     /// `None` if there is no such topic.
     pub id: Option<TopicId>,
-    pub partitions: Vec<(PartitionIndex, Appending)>,
+    pub partitions: Vec<(PartitionIndex, PendingAppendResult)>,
 }
 
 /// Replaces a sequence error with `NotLeaderOrFollower` if another leader may have the missing batches, because
 /// producers treat a sequence error as fatal.
-pub(super) fn defer_to_new_leader(services: &Services, refused: &mut AppendRefused) {
+pub(super) fn defer_to_new_leader(services: &Services, refused: &mut AppendRejected) {
     let session = millis(services.config.load().broker().broker_session_timeout_ms);
     if refused.code == ErrorCode::OutOfOrderSequenceNumber && services.metadata.may_be_replaced(session) {
         *refused = ErrorCode::NotLeaderOrFollower.into();
@@ -86,7 +86,7 @@ fn redirect(services: &Services, listener: &str, topics: &[TopicAppends], respon
     response.node_endpoints = nodes.collect();
 }
 
-fn settle(index: PartitionIndex, appending: Appending) -> PartitionProduceResponse {
+fn settle(index: PartitionIndex, appending: PendingAppendResult) -> PartitionProduceResponse {
     let mut response = PartitionProduceResponse::default();
     response.index = index;
     match appending.and_then(|produced| Ok(produced.outcome()?)) {
@@ -95,7 +95,7 @@ fn settle(index: PartitionIndex, appending: Appending) -> PartitionProduceRespon
             response.log_append_time_ms = appended.append_time_ms;
             response.log_start_offset = log_start;
         }
-        Err(AppendRefused { code, message, records }) => {
+        Err(AppendRejected { code, message, records }) => {
             let error = |(index, message): (i32, Option<String>)| {
                 let message = message.map(StrBytes::from_string);
                 BatchIndexAndErrorMessage::default().with_batch_index(index).with_batch_index_error_message(message)

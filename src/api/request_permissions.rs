@@ -35,7 +35,7 @@ impl Context {
             is_audited: true,
             fault: self.fault.clone(),
             // The list of delegation tokens is only ever filtered, so its denials are not recorded.
-            keeps_refusals: !self.connection.forwarded && self.request.api_key != DescribeDelegationTokenRequest::KEY,
+            records_refusals: !self.connection.forwarded && self.request.api_key != DescribeDelegationTokenRequest::KEY,
         })
     }
 
@@ -80,7 +80,7 @@ impl Context {
             }
             let response = match is_follower {
                 true => access.cluster().map_err(|_| ErrorCode::TopicAuthorizationFailed),
-                false => access.produced_or_fetched(topic, id),
+                false => access.check_produce_or_fetch(topic, id),
             };
             last = Some((topic.to_owned(), id, response));
             response

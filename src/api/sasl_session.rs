@@ -14,7 +14,7 @@ use ottla_security::sasl::SaslExchange;
 pub(super) const SASL_HANDSHAKE: i16 = 17;
 
 /// The shortest time between two re-authentications on one connection (`Selector`).
-const LOGIN_PAUSE: Duration = Duration::from_secs(1);
+const REAUTH_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// The SASL authentication state of one connection.
 pub struct SaslSession(Mutex<SaslState>);
@@ -97,7 +97,7 @@ impl SaslSession {
         let SaslState::Session(login) = &*state else { return Admission::LogIn };
         let Some(ends) = login.ends else { return Admission::Serve };
         match api_key == Some(SASL_HANDSHAKE) {
-            true if login.renewed.is_none_or(|at| now >= at + LOGIN_PAUSE) => Admission::LogIn,
+            true if login.renewed.is_none_or(|at| now >= at + REAUTH_INTERVAL_MIN) => Admission::LogIn,
             true => Admission::Serve,
             false if now >= ends => Admission::Expired,
             false => Admission::Serve,

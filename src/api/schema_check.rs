@@ -5,9 +5,11 @@ use bytes::Bytes;
 
 use ottla_base::env::BoxFuture;
 use ottla_config::SubjectStrategy;
-use ottla_records::ProduceRefused;
+use ottla_records::ProduceRejected;
 
 /// Validates a topic's well-formed batch, using the subject strategies for keys and for values.
 pub type SchemaCheck = Box<
-    dyn Fn(String, [Option<SubjectStrategy>; 2], Bytes) -> BoxFuture<'static, Result<(), ProduceRefused>> + Send + Sync,
+    dyn Fn(String, [Option<SubjectStrategy>; 2], Bytes) -> BoxFuture<'static, Result<(), ProduceRejected>>
+        + Send
+        + Sync,
 >;

@@ -19,11 +19,11 @@ use crate::sent_batch::SentBatch;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{PartitionIndex, ProducerId};
 use ottla_metadata::{ClusterImage, deleted_names};
-use ottla_partitions::{AppendRefused, Partition, is_untouched, leader_knows_producer};
+use ottla_partitions::{AppendRejected, Partition, is_untouched, leader_knows_producer};
 use ottla_records::BatchHeader;
 
 /// A gap is discarded after this many Produce requests. Idempotent producers have at most five in flight.
-const REQUESTS_KEPT: u8 = 16;
+const GAP_TTL_REQUESTS: u8 = 16;
 /// Further gaps are not tracked, and are treated as Kafka treats them.
 const GAPS_MAX: usize = 1000;
 /// An upper bound on the number of records in the four in-flight batches that a batch can overtake.
@@ -76,16 +76,16 @@ impl SequenceGaps {
         topic: &TopicProduceData,
         sent: &SentBatch,
         before: Option<Gap>,
-        refused: &mut AppendRefused,
+        refused: &mut AppendRejected,
     ) {
         if let (ErrorCode::OutOfOrderSequenceNumber, Some(gap)) = (refused.code, before) {
             *refused = gap.code.into();
         }
         let (Some(start), Some(header)) = (start_of(topic, sent), sent.header) else { return };
         let mut gaps = self.0.lock();
-        if is_temporary(refused.code) && gaps.len() < GAPS_MAX {
+        if is_retriable(refused.code) && gaps.len() < GAPS_MAX {
             let end = BatchStart { sequence: header.last_sequence().checked_add(1).unwrap_or(0), ..start };
-            gaps.insert(end, Gap { code: refused.code, producer: start.producer, requests_left: REQUESTS_KEPT });
+            gaps.insert(end, Gap { code: refused.code, producer: start.producer, requests_left: GAP_TTL_REQUESTS });
         }
     }
 }
@@ -112,7 +112,7 @@ fn start_of(topic: &TopicProduceData, sent: &SentBatch) -> Option<BatchStart> {
 }
 
 /// True for the errors after which every client sends the same batch again.
-fn is_temporary(code: ErrorCode) -> bool {
+fn is_retriable(code: ErrorCode) -> bool {
     matches!(
         code,
         ErrorCode::NotLeaderOrFollower

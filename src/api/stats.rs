@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use ottla_base::error::ErrorCode;
-use ottla_metrics::{HistogramReading, TimeHistogram};
+use ottla_metrics::{HistogramSnapshot, TimeHistogram};
 
 /// Above the highest API key of Kafka 4.4 (94).
 const API_KEYS: usize = 128;
@@ -28,12 +28,12 @@ struct Counters {
 
 /// A reading of one API's counters.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct ApiReading {
+pub struct ApiStatsSnapshot {
     /// Requests that reached their handler.
     pub requests: u64,
     /// The time from the last byte of a request to its encoded response. Requests that expect no response are not
     /// included.
-    pub answers: HistogramReading,
+    pub answers: HistogramSnapshot,
 }
 
 impl Default for ApiStats {
@@ -75,9 +75,12 @@ impl ApiStats {
     }
 
     /// The counters of one API; all zero for a key that does not exist.
-    pub fn read(&self, api_key: i16) -> ApiReading {
-        let Some(counters) = self.counters(api_key) else { return ApiReading::default() };
-        ApiReading { requests: counters.requests.load(Ordering::Relaxed), answers: counters.response_times.read() }
+    pub fn read(&self, api_key: i16) -> ApiStatsSnapshot {
+        let Some(counters) = self.counters(api_key) else { return ApiStatsSnapshot::default() };
+        ApiStatsSnapshot {
+            requests: counters.requests.load(Ordering::Relaxed),
+            answers: counters.response_times.read(),
+        }
     }
 
     fn counters(&self, api_key: i16) -> Option<&Counters> {
@@ -98,11 +101,11 @@ mod tests {
         stats.answered(3, Duration::from_micros(2));
         stats.requested(-1);
         stats.requested(i16::MAX);
-        let ApiReading { requests, answers: responses } = stats.read(3);
+        let ApiStatsSnapshot { requests, answers: responses } = stats.read(3);
         assert_eq!((requests, responses.count(), responses.micros), (2, 2, 7));
         ErrorCode::ALL.iter().for_each(|code| stats.failed(3, *code));
         let errors = ErrorCode::ALL.iter().filter(|code| code.is_error()).map(|code| (*code, 1));
         assert!(stats.errors(3).eq(errors) && stats.errors(4).next().is_none());
-        assert_eq!(stats.read(4), ApiReading::default());
+        assert_eq!(stats.read(4), ApiStatsSnapshot::default());
     }
 }

@@ -9,7 +9,7 @@ use ottla_coordinator::group::streams_records::InternalTopicValue;
 use ottla_metadata::{MutationQuota, NewTopic};
 
 /// The maximum number of failures that a response lists.
-const NAMED_MAX: usize = 3;
+const LISTED_MAX: usize = 3;
 
 impl Context {
     /// Creates the missing topics if the client may create them. Returns the text to append to the status that explains
@@ -48,8 +48,8 @@ impl Context {
             .collect();
         match failed.len() {
             0 => String::new(),
-            count if count > NAMED_MAX => {
-                format!("; Creation failed: {}, … and {} more.", failed[..NAMED_MAX].join(", "), count - NAMED_MAX)
+            count if count > LISTED_MAX => {
+                format!("; Creation failed: {}, … and {} more.", failed[..LISTED_MAX].join(", "), count - LISTED_MAX)
             }
             _ => format!("; Creation failed: {}.", failed.join(", ")),
         }

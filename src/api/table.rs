@@ -20,9 +20,9 @@ use crate::authorizer::Operation::{
     IdempotentWrite, Read, Write,
 };
 use crate::authorizer::ResourceType::{Cluster, DelegationToken, Group, Topic, TransactionalId, User};
-use crate::authorizer::{Access, Requirement};
+use crate::authorizer::{Access, AclRequirement};
 use crate::context::Context;
-use crate::denials::{Authorized, Verdict};
+use crate::denials::{AccessResult, Authorized};
 use crate::dispatch::codec::{DispatchOutcome, decode, decode_in, finish};
 use crate::handlers;
 use crate::reply::Reply;
@@ -32,7 +32,7 @@ use crate::streams_messages::{
 use ottla_admin::framing::ADMIN_API;
 use ottla_base::env::BoxFuture;
 use ottla_wire::guard;
-use ottla_wire::header::{self, RequestHead};
+use ottla_wire::header::{self, WireRequestHeader};
 use ottla_wire::schema::{self, Direction};
 
 pub struct Api {
@@ -52,7 +52,7 @@ pub struct Api {
     /// Which listeners serve it.
     pub scope: Scope,
     /// The required permissions, which are the same as in Kafka's broker. There is one requirement per resource type.
-    pub requirements: &'static [Requirement],
+    pub requirements: &'static [AclRequirement],
     /// Known limitations, for the generated documentation.
     pub gaps: &'static str,
     pub(super) run: HandlerFn,
@@ -112,7 +112,7 @@ impl Api {
         (self.decodes)(version, body)
     }
 
-    const fn requires(mut self, requirements: &'static [Requirement]) -> Api {
+    const fn requires(mut self, requirements: &'static [AclRequirement]) -> Api {
         self.requirements = requirements;
         self
     }
@@ -167,11 +167,11 @@ macro_rules! api {
         fn run(ctx: Context, body: Bytes) -> BoxFuture<'static, DispatchOutcome> {
             Box::pin(async move {
                 let Some(mut request) = decode::<$request>(&ctx, body) else { return DispatchOutcome::Close };
-                let verdict = ctx.access().map_or(Verdict::Allowed, |access| request.authorize(&access));
-                if let Verdict::Denied(answer) = verdict {
+                let verdict = ctx.access().map_or(AccessResult::Allowed, |access| request.authorize(&access));
+                if let AccessResult::Denied(answer) = verdict {
                     return finish(ctx, Reply::Now(answer));
                 }
-                ctx.note_names(&request);
+                ctx.record_ids(&request);
                 let reply = handlers::$handler::handle(&ctx, request).await;
                 finish(ctx, verdict.complete(reply))
             })
@@ -456,12 +456,12 @@ pub fn find(key: i16) -> Option<&'static Api> {
 pub(super) enum Admitted {
     Call {
         api: &'static Api,
-        request: RequestHead,
+        request: WireRequestHeader,
         body: Bytes,
     },
     /// An admin request outside Kafka's APIs. It has no row here, because [`crate::admin`] has its own table.
     AdminRequest {
-        request: RequestHead,
+        request: WireRequestHeader,
         body: Bytes,
     },
     /// An ApiVersions request with an unknown version. It still gets a response, so that the client can choose a lower
@@ -480,7 +480,7 @@ pub(super) fn admit(frame: &Bytes, controller: bool) -> Result<Admitted, String>
 /// such versions.
 pub(super) fn admit_old(frame: &Bytes, controller: bool, old: impl FnOnce() -> bool) -> Result<Admitted, String> {
     let (request, body) = header::parse(frame).map_err(|malformed| format!("request header: {malformed}"))?;
-    let RequestHead { api_key, version, correlation_id, .. } = request;
+    let WireRequestHeader { api_key, version, correlation_id, .. } = request;
     if api_key == ADMIN_API && version == 0 && !controller {
         return Ok(Admitted::AdminRequest { request, body });
     }

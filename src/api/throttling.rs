@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use crate::context::Context;
 use crate::delay_topics::DELAY_SERVICE;
 use ottla_base::env::Env;
-use ottla_broker::quotas::{Measured, Quotas, Resource};
+use ottla_broker::quotas::{BoundedMeter, Quotas, Resource};
 use ottla_metadata::MutationQuota;
 
 /// The time until which a connection is not read.
@@ -160,8 +160,8 @@ impl Context {
 
     /// Returns the quota for the partitions that this request creates and deletes. From version `strict_since` on, a
     /// change that exceeds the quota is rejected. In earlier versions it is applied and the client is throttled.
-    pub fn mutations(&self, strict_since: i16) -> Mutations {
-        Mutations {
+    pub fn mutations(&self, strict_since: i16) -> MutationThrottle {
+        MutationThrottle {
             quotas: Arc::clone(&self.services.quotas),
             measured: self.measured(Resource::ControllerMutation).map(Arc::new),
             strict: self.request.version >= strict_since,
@@ -171,17 +171,17 @@ impl Context {
 
     /// Returns the client's quota account for `resource`. Delayed delivery is exempt, because it works for all users,
     /// who would share one account. Their records were already counted when they were produced.
-    fn measured(&self, resource: Resource) -> Option<Measured> {
+    fn measured(&self, resource: Resource) -> Option<BoundedMeter> {
         if self.principal.is_service() && &*self.principal.name == DELAY_SERVICE {
             return None;
         }
         self.services.quotas.measured(resource, &self.principal.name, &self.request.client_id)
     }
 
-    fn throttle(&self, resource: Resource, measured: &Measured, wait_ms: u64) -> i32 {
+    fn throttle(&self, resource: Resource, measured: &BoundedMeter, wait_ms: u64) -> i32 {
         if wait_ms > 0 {
             self.services.quotas.throttled(measured, wait_ms);
-            self.note_throttle(resource, wait_ms);
+            self.record_throttle(resource, wait_ms);
             self.connection.throttled_until.extend(self.services.env.now() + Duration::from_millis(wait_ms));
         }
         i32::try_from(wait_ms).unwrap_or(i32::MAX)
@@ -189,15 +189,15 @@ impl Context {
 }
 
 /// The quota for partitions that one request creates and deletes (KIP-599).
-pub struct Mutations {
+pub struct MutationThrottle {
     quotas: Arc<Quotas>,
-    measured: Option<Arc<Measured>>,
+    measured: Option<Arc<BoundedMeter>>,
     strict: bool,
     /// The throttle time in milliseconds, after the latest change.
     wait: Arc<AtomicI64>,
 }
 
-impl Mutations {
+impl MutationThrottle {
     /// Returns the quota in the form that the controller checks.
     pub fn quota(&self) -> MutationQuota {
         let Some(measured) = self.measured.clone() else { return MutationQuota::default() };

@@ -16,7 +16,7 @@ use ottla_partitions::Partition;
 
 /// The partitions that this broker leads in a topic that is tiered or encrypted.
 #[derive(Default)]
-pub struct LedTierTopic {
+pub struct LeaderTierTopic {
     pub id: TopicId,
     pub name: String,
     pub facts: TopicTierStatus,
@@ -28,7 +28,7 @@ pub struct LedTierTopic {
 }
 
 /// Surveys the partitions that this broker leads, for one topic or for all topics.
-pub fn survey_tier(services: &Services, topic: Option<TopicId>) -> Vec<LedTierTopic> {
+pub fn summarize_tier(services: &Services, topic: Option<TopicId>) -> Vec<LeaderTierTopic> {
     let config = services.config.load();
     let image = services.metadata.image();
     if services.partitions.replication().tier().is_none() && config.broker().root_key_source().is_none() {
@@ -38,7 +38,7 @@ pub fn survey_tier(services: &Services, topic: Option<TopicId>) -> Vec<LedTierTo
     led.retain(|partition| partition.leader_epoch().is_some());
     let now_ms = services.env.wall_ms();
     let surveyed = led.chunk_by(|one, next| one.topic_id() == next.topic_id()).map(|partitions| {
-        let mut topic = LedTierTopic::of(partitions, &image, now_ms);
+        let mut topic = LeaderTierTopic::of(partitions, &image, now_ms);
         topic.facts.is_encrypted = config.encrypts(&topic.name, &image.settings.of(ResourceKind::Topic, &topic.name))
             && image.topics.by_name(&topic.name).is_some_and(|it| is_encrypted_everywhere(&image, it));
         topic
@@ -48,7 +48,7 @@ pub fn survey_tier(services: &Services, topic: Option<TopicId>) -> Vec<LedTierTo
 
 /// Summarizes the whole cluster's data in the bucket by iterating over the packs. Returns `None` without tiered
 /// storage.
-pub fn survey_bucket(services: &Services) -> Option<BucketStatus> {
+pub fn summarize_bucket(services: &Services) -> Option<BucketStatus> {
     let tier = services.partitions.replication().tier()?;
     let image = services.metadata.image();
     let written_ms = tier.meters().written_restore_point_ms();
@@ -63,11 +63,11 @@ pub fn survey_bucket(services: &Services) -> Option<BucketStatus> {
     })
 }
 
-impl LedTierTopic {
-    fn of(partitions: &[Arc<Partition>], image: &ClusterImage, now_ms: WallMillis) -> LedTierTopic {
+impl LeaderTierTopic {
+    fn of(partitions: &[Arc<Partition>], image: &ClusterImage, now_ms: WallMillis) -> LeaderTierTopic {
         let id = partitions[0].topic_id();
         let name = partitions[0].topic().to_string();
-        let mut topic = LedTierTopic { id, name, ..LedTierTopic::default() };
+        let mut topic = LeaderTierTopic { id, name, ..LeaderTierTopic::default() };
         let settings = partitions[0].settings();
         topic.facts.mode = mode(&settings, image.tier.of_topic(RemoteKind::Copy, id).next().is_some());
         for partition in partitions {

@@ -10,10 +10,10 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{PartitionIndex, ProducerIdentity, TopicId};
 use ottla_broker::transactions::TransactionClient;
 use ottla_metadata::Topic;
-use ottla_partitions::Verified;
+use ottla_partitions::TxnVerificationState;
 use ottla_records::BatchHeader;
 
-const KNOWS_ABORTABLE_SINCE: i16 = 11;
+const ABORTABLE_ERROR_SINCE: i16 = 11;
 /// From this version on the broker adds partitions to the transaction.
 const ADDS_PARTITIONS_SINCE: i16 = 12;
 
@@ -22,7 +22,7 @@ pub async fn verify_produced(
     ctx: &Context,
     request: &ProduceRequest,
     topics: &[Result<&Topic, ErrorCode>],
-) -> BTreeMap<(TopicId, PartitionIndex), Result<Verified, ErrorCode>> {
+) -> BTreeMap<(TopicId, PartitionIndex), Result<TxnVerificationState, ErrorCode>> {
     let version = ctx.request.version;
     let partitions = &ctx.services.partitions;
     let Some(id) = &request.transactional_id else { return BTreeMap::new() };
@@ -44,7 +44,7 @@ pub async fn verify_produced(
         id: id.as_str().into(),
         producer,
         adds: version >= ADDS_PARTITIONS_SINCE,
-        knows_abortable: version >= KNOWS_ABORTABLE_SINCE,
+        knows_abortable: version >= ABORTABLE_ERROR_SINCE,
         retriable: ErrorCode::NotEnoughReplicas,
     };
     // Boxed, because this future would otherwise enlarge the future of every produce request and be copied with it.

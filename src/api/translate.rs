@@ -16,7 +16,7 @@ pub fn broker_ids(ids: &[BrokerId]) -> Vec<WireBrokerId> {
 }
 
 /// Converts the broker IDs in a request to Ottla's type, preserving their order.
-pub fn our_broker_ids(ids: &[WireBrokerId]) -> Vec<BrokerId> {
+pub fn from_wire_broker_ids(ids: &[WireBrokerId]) -> Vec<BrokerId> {
     ids.iter().map(|id| BrokerId(id.0)).collect()
 }
 

@@ -51,7 +51,7 @@ pub use duplex::Duplex;
 pub use names::canonical_host_name;
 pub use progress::{STALL_TIMEOUT, StalledTask, SupervisedProgress, stalled_tasks};
 pub use sender_threads::SenderThreads;
-pub use supervision::{PanicRecord, record_panic, recorded_panics, run_vital, spawn_vital, vital_failure};
+pub use supervision::{PanicRecord, critical_failure, record_panic, recorded_panics, run_critical, spawn_critical};
 pub use timer::ReusedTimer;
 
 thread_local! {
@@ -84,14 +84,14 @@ pub trait Net: Send + Sync {
 }
 
 /// The source of wall-clock time.
-enum Wall {
+enum WallClockSource {
     System,
     /// The wall-clock time at a monotonic instant. It advances with tokio's clock, which may be paused.
     From(AtomicI64, Instant),
 }
 
 struct Inner {
-    wall: Wall,
+    wall: WallClockSource,
     rng: Mutex<ChaCha12Rng>,
     net: Arc<dyn Net>,
     tasks: Mutex<Vec<AbortHandle>>,
@@ -102,12 +102,12 @@ struct Inner {
     blocking: Arc<Semaphore>,
     /// The share of the blocking threads that [`delayable_blocking`] may use.
     delayable: Arc<Semaphore>,
-    aside_turns: Semaphore,
+    offload_permits: Semaphore,
     /// Holds `None` if the runtime could not be started.
     low_priority: OnceLock<Option<Handle>>,
     memory: MemoryBudget,
     /// The first panic of a vital task.
-    vital_failure: watch::Sender<Option<String>>,
+    critical_failure: watch::Sender<Option<String>>,
     supervised: progress::SupervisedTasks,
 }
 
@@ -139,7 +139,7 @@ pub struct Env(Arc<Inner>);
 
 /// Makes a simulated wall clock jump. It has no effect on the system's clock.
 pub fn shift_wall_clock(env: &Env, by_ms: i64) {
-    if let Wall::From(start_ms, _) = &env.0.wall {
+    if let WallClockSource::From(start_ms, _) = &env.0.wall {
         start_ms.fetch_add(by_ms, Ordering::Relaxed);
     }
 }
@@ -147,15 +147,20 @@ pub fn shift_wall_clock(env: &Env, by_ms: i64) {
 impl Env {
     /// The production environment: system clock, operating-system randomness and kernel sockets.
     pub fn real() -> Env {
-        Env::build(Wall::System, ChaCha12Rng::from_os_rng(), Arc::new(KernelNet), false)
+        Env::build(WallClockSource::System, ChaCha12Rng::from_os_rng(), Arc::new(KernelNet), false)
     }
 
     /// A simulated environment: all random numbers derive from `seed`, and the wall clock starts at `wall_start_ms`.
     pub fn simulated(seed: u64, wall_start_ms: WallMillis, net: Arc<dyn Net>) -> Env {
-        Env::build(Wall::From(wall_start_ms.into(), Instant::now()), ChaCha12Rng::seed_from_u64(seed), net, true)
+        Env::build(
+            WallClockSource::From(wall_start_ms.into(), Instant::now()),
+            ChaCha12Rng::seed_from_u64(seed),
+            net,
+            true,
+        )
     }
 
-    fn build(wall: Wall, rng: ChaCha12Rng, net: Arc<dyn Net>, simulated: bool) -> Env {
+    fn build(wall: WallClockSource, rng: ChaCha12Rng, net: Arc<dyn Net>, simulated: bool) -> Env {
         let tasks = Mutex::new(Vec::new());
         let memory = MemoryBudget::default();
         let [blocking, delayable] =
@@ -174,10 +179,10 @@ impl Env {
             gate,
             blocking,
             delayable,
-            aside_turns: Semaphore::new(aside::TURNS as usize),
+            offload_permits: Semaphore::new(aside::CONCURRENT_POLLS_MAX as usize),
             low_priority: OnceLock::new(),
             memory,
-            vital_failure: watch::Sender::new(None),
+            critical_failure: watch::Sender::new(None),
             supervised: progress::SupervisedTasks::default(),
         }))
     }
@@ -205,11 +210,13 @@ impl Env {
     /// The current wall-clock time, in milliseconds since the epoch.
     pub fn wall_ms(&self) -> WallMillis {
         match &self.0.wall {
-            Wall::System => {
+            WallClockSource::System => {
                 let since_epoch = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
                 since_epoch.map_or(0, |elapsed| elapsed.as_millis() as i64)
             }
-            Wall::From(start_ms, start) => start_ms.load(Ordering::Relaxed) + start.elapsed().as_millis() as i64,
+            WallClockSource::From(start_ms, start) => {
+                start_ms.load(Ordering::Relaxed) + start.elapsed().as_millis() as i64
+            }
         }
     }
 
@@ -513,8 +520,8 @@ impl Net for KernelNet {
 }
 
 /// Binds every interface, for both IPv4 and IPv6, as Java does: clients that resolve `localhost` may try only `::1`.
-async fn bind_everywhere(port: u16) -> io::Result<tokio::net::TcpListener> {
-    match bind_both(port) {
+async fn bind_all_interfaces(port: u16) -> io::Result<tokio::net::TcpListener> {
+    match bind_dual_stack(port) {
         // A kernel without IPv6, or with it switched off.
         Err(error) if matches!(error.raw_os_error(), Some(libc::EAFNOSUPPORT | libc::EADDRNOTAVAIL)) => {
             names::listen(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)))
@@ -523,7 +530,7 @@ async fn bind_everywhere(port: u16) -> io::Result<tokio::net::TcpListener> {
     }
 }
 
-fn bind_both(port: u16) -> io::Result<tokio::net::TcpListener> {
+fn bind_dual_stack(port: u16) -> io::Result<tokio::net::TcpListener> {
     let socket = Socket::new(Domain::IPV6, Type::STREAM, Some(Protocol::TCP))?;
     socket.set_only_v6(false)?;
     socket.set_reuse_address(true)?;
@@ -536,7 +543,7 @@ fn bind_both(port: u16) -> io::Result<tokio::net::TcpListener> {
 impl KernelListener {
     async fn bind(host: &str, port: u16) -> io::Result<KernelListener> {
         let sockets = match host {
-            "" | "0.0.0.0" | "::" => vec![bind_everywhere(port).await?],
+            "" | "0.0.0.0" | "::" => vec![bind_all_interfaces(port).await?],
             _ => names::bind_name(host, port).await?,
         };
         Ok(KernelListener { sockets, turn: AtomicUsize::new(0) })

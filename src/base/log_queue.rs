@@ -15,11 +15,11 @@ use crate::env::Env;
 const WRITE_TIMEOUT: Duration = Duration::from_millis(100);
 const QUEUED_BYTES_MAX: usize = 1 << 20;
 
-static OF_PROCESS: OnceLock<Arc<LogQueue>> = OnceLock::new();
+static PROCESS_QUEUE: OnceLock<Arc<LogQueue>> = OnceLock::new();
 
 /// The state of the log output.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub struct LogOutputFigures {
+pub struct LogOutputStats {
     /// Lines that were dropped since startup.
     pub dropped_lines: u64,
     /// The queue has overflowed, and no write has completed since.
@@ -34,7 +34,7 @@ struct QueuedLines {
     written: u64,
     /// A caller has timed out, and the queue has not been empty since.
     is_slow: bool,
-    figures: LogOutputFigures,
+    figures: LogOutputStats,
 }
 
 /// The queue of one output.
@@ -53,16 +53,16 @@ impl LogQueue {
         Ok(queue)
     }
 
-    /// Makes this the queue that [`log_output_figures`] describes.
-    pub fn use_for_process(self: &Arc<Self>) {
-        OF_PROCESS.get_or_init(|| self.clone());
+    /// Makes this the queue that [`log_output_stats`] describes.
+    pub fn install_global(self: &Arc<Self>) {
+        PROCESS_QUEUE.get_or_init(|| self.clone());
     }
 
     /// Queues one line, which includes its line feed.
     pub fn push(&self, line: &[u8]) {
         let mut lines = self.lines.lock();
         if !lines.bytes.is_empty() && lines.bytes.len() + line.len() > QUEUED_BYTES_MAX {
-            lines.figures = LogOutputFigures { dropped_lines: lines.figures.dropped_lines + 1, is_dropping: true };
+            lines.figures = LogOutputStats { dropped_lines: lines.figures.dropped_lines + 1, is_dropping: true };
             return;
         }
         lines.bytes.extend_from_slice(line);
@@ -98,8 +98,8 @@ impl LogQueue {
 }
 
 /// The state of this process's log output.
-pub fn log_output_figures() -> LogOutputFigures {
-    OF_PROCESS.get().map(|queue| queue.lines.lock().figures).unwrap_or_default()
+pub fn log_output_stats() -> LogOutputStats {
+    PROCESS_QUEUE.get().map(|queue| queue.lines.lock().figures).unwrap_or_default()
 }
 
 #[cfg(test)]

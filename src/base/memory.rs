@@ -91,7 +91,7 @@ impl MemoryBudget {
     }
 
     /// True if new state was rejected in the last minute.
-    pub fn has_rejected_lately(&self, now_ms: i64) -> bool {
+    pub fn has_rejected_recently(&self, now_ms: i64) -> bool {
         let last_ms = self.rejection_logged_ms.load(Ordering::Relaxed);
         last_ms != 0 && now_ms.abs_diff(last_ms) < 60_000
     }

@@ -30,12 +30,12 @@ use linux as form;
 #[cfg(any(feature = "portable", not(target_os = "linux")))]
 use portable as form;
 
-pub use figures::{DiskTraffic, MemoryLimit, VolumeSpace};
+pub use figures::{DiskIoStats, MemoryLimit, VolumeSpace};
 pub(crate) use form::{
-    MORE_FOLLOWS, disable_pacing, limit_unsent_bytes, lower_thread_priority, set_low_water_mark, with_short_path,
+    MSG_MORE_FLAG, disable_pacing, limit_unsent_bytes, lower_thread_priority, set_low_water_mark, with_short_path,
 };
 pub use form::{
-    advise_huge_pages, advise_sequential, boot_id, cached_pages, disk_traffic, forget_cached, memory_limit,
+    advise_huge_pages, advise_sequential, boot_id, cached_pages, disk_io_stats, forget_cached, memory_limit,
     open_direct, prefetch, reserve_port, resident_bytes, volume_space,
 };
 pub use ottla_page_cache::CachedPages;

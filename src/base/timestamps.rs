@@ -7,13 +7,13 @@ use time::{Date, Month, UtcDateTime};
 use crate::ids::WallMillis;
 
 /// Up to the first day of the year 10000.
-const KNOWN: Range<WallMillis> = 0..253_402_300_800_000;
+const SUPPORTED_RANGE: Range<WallMillis> = 0..253_402_300_800_000;
 
 /// Parses a time such as `2026-02-05T19:14:42.5+01:00`, or seconds since 1970 such as `1770315282.5`, as Jackson does.
 /// The result is truncated to milliseconds.
 pub fn parse_timestamp(text: &str) -> Option<WallMillis> {
-    let found = if text.contains(':') { date_and_time(text) } else { milliseconds(text) };
-    found.filter(|ms| KNOWN.contains(ms))
+    let found = if text.contains(':') { parse_date_time(text) } else { milliseconds(text) };
+    found.filter(|ms| SUPPORTED_RANGE.contains(ms))
 }
 
 /// Formats a timestamp in UTC, as Java's `Instant` does: milliseconds appear only if they are not zero.
@@ -28,14 +28,14 @@ pub fn timestamp_text(ms: WallMillis) -> String {
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}{fraction}Z")
 }
 
-fn date_and_time(text: &str) -> Option<WallMillis> {
+fn parse_date_time(text: &str) -> Option<WallMillis> {
     let (date, rest) = text.split_once(['T', 't'])?;
     let (time, zone) = rest.split_at(rest.find(['Z', 'z', '+', '-'])?);
-    let [year, month, day] = three(date, '-')?;
-    let [hour, minute, second] = three(time, ':')?;
+    let [year, month, day] = split_three(date, '-')?;
+    let [hour, minute, second] = split_three(time, ':')?;
     let month = Month::try_from(digits(month, 1..13)? as u8).ok()?;
     let date = Date::from_calendar_date(digits(year, 0..10_000)? as i32, month, digits(day, 1..32)? as u8).ok()?;
-    let minutes = digits(hour, 0..24)? * 60 + digits(minute, 0..60)? - zone_minutes(zone)?;
+    let minutes = digits(hour, 0..24)? * 60 + digits(minute, 0..60)? - parse_zone_minutes(zone)?;
     Some(
         date.midnight().as_utc().unix_timestamp() * 1000
             + minutes * 60_000
@@ -44,7 +44,7 @@ fn date_and_time(text: &str) -> Option<WallMillis> {
 }
 
 /// Parses a UTC offset into minutes: `Z`, `+01:30`, `+0130` or `+01`.
-fn zone_minutes(zone: &str) -> Option<i64> {
+fn parse_zone_minutes(zone: &str) -> Option<i64> {
     let (sign, rest) = zone.split_at_checked(1)?;
     if sign.eq_ignore_ascii_case("z") {
         return rest.is_empty().then_some(0);
@@ -59,10 +59,10 @@ fn milliseconds(seconds: &str) -> Option<i64> {
     let (whole, fraction) = seconds.split_once('.').unwrap_or((seconds, "0"));
     let is_decimal = !fraction.is_empty() && fraction.bytes().all(|byte| byte.is_ascii_digit());
     let thousandths = digits(&format!("{fraction:0<3.3}"), 0..1000).filter(|_| is_decimal)?;
-    Some(digits(whole, 0..KNOWN.end / 1000)? * 1000 + thousandths)
+    Some(digits(whole, 0..SUPPORTED_RANGE.end / 1000)? * 1000 + thousandths)
 }
 
-fn three(text: &str, separator: char) -> Option<[&str; 3]> {
+fn split_three(text: &str, separator: char) -> Option<[&str; 3]> {
     let mut parts = text.splitn(3, separator);
     Some([parts.next()?, parts.next()?, parts.next()?])
 }
@@ -83,7 +83,7 @@ mod tests {
             ("1970-01-01T00:00:00Z", 0),
             ("2000-02-29T23:59:59.007Z", 951_868_799_007),
             ("2100-03-01T00:00:00Z", 4_107_542_400_000),
-            ("9999-12-31T23:59:59.999Z", KNOWN.end - 1),
+            ("9999-12-31T23:59:59.999Z", SUPPORTED_RANGE.end - 1),
         ] {
             assert_eq!((parse_timestamp(text), timestamp_text(ms).as_str()), (Some(ms), text));
         }

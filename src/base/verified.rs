@@ -6,7 +6,7 @@ pub struct VerificationId(pub u64);
 
 /// The verification state of the transaction that a batch belongs to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Verified {
+pub enum TxnVerificationState {
     /// The coordinator was not queried, and the append does not need its confirmation.
     Unchecked,
     /// The transaction was already open in this partition.

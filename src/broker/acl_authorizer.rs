@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::audit_limit::AuditLimit;
-use crate::authorizer::{Authorizer, Question, Requester};
+use crate::authorizer::{AuthorizationAction, Authorizer, Requester};
 use crate::principal::Principal;
 use ottla_base::env::Env;
 use ottla_metadata::ClusterImage;
@@ -40,7 +40,7 @@ impl AclAuthorizer {
         AclAuthorizer { env: env.clone(), metadata, settings, limit }
     }
 
-    fn log(&self, requester: &Requester, request: &Question<'_>, rule: &MatchingRule) {
+    fn log(&self, requester: &Requester, request: &AuthorizationAction<'_>, rule: &MatchingRule) {
         // A line is only formatted if its log level is enabled.
         match (request.is_explicit, rule.allows()) {
             (true, false) => {
@@ -96,12 +96,17 @@ impl fmt::Display for MatchingRule {
 }
 
 /// True if an ACL names this client, one of its groups or one of its roles.
-fn is_about(rule: &AclRule, requester: &Requester, acls: &Acls) -> bool {
+fn applies_to(rule: &AclRule, requester: &Requester, acls: &Acls) -> bool {
     (rule.principal == EVERYBODY || requester.principal.is_named_by(&rule.principal, acls))
         && covers(&rule.host, requester.host)
 }
 
-fn decide(settings: &AuthorizerSettings, acls: &Acls, requester: &Requester, request: &Question<'_>) -> MatchingRule {
+fn decide(
+    settings: &AuthorizerSettings,
+    acls: &Acls,
+    requester: &Requester,
+    request: &AuthorizationAction<'_>,
+) -> MatchingRule {
     if requester.principal.is_service() || settings.super_users.contains(&requester.principal.to_string()) {
         return MatchingRule::SuperUser;
     }
@@ -113,7 +118,7 @@ fn decide(settings: &AuthorizerSettings, acls: &Acls, requester: &Requester, req
             Permission::Allow => allowed.is_none() && rule.operation.implies(request.operation),
             Permission::Deny => [Operation::All, request.operation].contains(&rule.operation),
         };
-        if holds && is_about(rule, requester, acls) {
+        if holds && applies_to(rule, requester, acls) {
             let acl = Acl { pattern: pattern.clone(), rule: rule.clone() };
             if rule.permission == Permission::Deny {
                 return MatchingRule::Acl(acl);
@@ -137,7 +142,7 @@ fn has_any(acls: &Acls, requester: &Requester, operation: Operation, resource_ty
     let theirs = acls.iter().filter(|(pattern, rule)| {
         pattern.resource_type == resource_type
             && [Operation::All, operation].contains(&rule.operation)
-            && is_about(rule, requester, acls)
+            && applies_to(rule, requester, acls)
     });
     let mut denied: BTreeMap<PatternType, Vec<&str>> = BTreeMap::new();
     let mut allowed: Vec<&ResourcePattern> = Vec::new();
@@ -161,7 +166,7 @@ fn has_any(acls: &Acls, requester: &Requester, operation: Operation, resource_ty
 }
 
 impl Authorizer for AclAuthorizer {
-    fn authorize(&self, requester: &Requester, request: Question<'_>) -> bool {
+    fn authorize(&self, requester: &Requester, request: AuthorizationAction<'_>) -> bool {
         let image = self.metadata.image();
         let rule = match decide(&self.settings, &image.acls, requester, &request) {
             MatchingRule::Default { allows: true } if !is_open_by_default(&self.settings, &image, requester) => {
@@ -179,25 +184,25 @@ impl Authorizer for AclAuthorizer {
         operation: Operation,
         resource_type: ResourceType,
     ) -> bool {
-        let anywhere = Question { operation, resource_type, name: ANY_NAME, is_explicit: false };
+        let anywhere = AuthorizationAction { operation, resource_type, name: ANY_NAME, is_explicit: false };
         self.authorize(requester, anywhere) || has_any(&self.metadata.image().acls, requester, operation, resource_type)
     }
 
-    fn matching_acls(&self, requester: &Requester, request: Question<'_>) -> Vec<Acl> {
+    fn matching_acls(&self, requester: &Requester, request: AuthorizationAction<'_>) -> Vec<Acl> {
         let image = self.metadata.image();
         let holds = |rule: &AclRule| match rule.permission {
             Permission::Allow => rule.operation.implies(request.operation),
             Permission::Deny => [Operation::All, request.operation].contains(&rule.operation),
         };
         let applying = image.acls.applying_to(request.resource_type, request.name);
-        let matching = applying.filter(|(_, rule)| holds(rule) && is_about(rule, requester, &image.acls));
+        let matching = applying.filter(|(_, rule)| holds(rule) && applies_to(rule, requester, &image.acls));
         matching.map(|(pattern, rule)| Acl { pattern: pattern.clone(), rule: rule.clone() }).collect()
     }
 }
 
 /// A line of the audit log.
-fn line(requester: &Requester, query: &Question<'_>, rule: &MatchingRule) -> String {
-    let Question { operation, resource_type, name, .. } = query;
+fn line(requester: &Requester, query: &AuthorizationAction<'_>, rule: &MatchingRule) -> String {
+    let AuthorizationAction { operation, resource_type, name, .. } = query;
     format!(
         "Principal = {} is {} operation = {} from host = {} on resource = {}:LITERAL:{name} for request = {} with \
          resourceRefCount = 1 based on rule {rule}",
@@ -268,7 +273,7 @@ mod tests {
         let Acl { pattern, rule } = acl(&format!("ALLOW {requested}"));
         let operation = rule.operation;
         let resource_type = pattern.resource_type;
-        let request = Question { operation, resource_type, name: &pattern.name, is_explicit: true };
+        let request = AuthorizationAction { operation, resource_type, name: &pattern.name, is_explicit: true };
         let user = rule.principal.strip_prefix("User:").unwrap();
         decide(&settings(open), &image(acls).acls, &requester(user), &request)
     }

@@ -17,7 +17,7 @@ pub struct Requester {
 
 /// An action to authorize: an operation on a resource.
 #[derive(Clone, Copy, Debug)]
-pub struct Question<'a> {
+pub struct AuthorizationAction<'a> {
     pub operation: Operation,
     pub resource_type: ResourceType,
     pub name: &'a str,
@@ -29,13 +29,13 @@ pub struct Question<'a> {
 /// Allows or denies operations (`org.apache.kafka.server.authorizer.Authorizer`).
 pub trait Authorizer: Send + Sync {
     /// True if `requester` may perform the action in `question`.
-    fn authorize(&self, requester: &Requester, question: Question<'_>) -> bool;
+    fn authorize(&self, requester: &Requester, question: AuthorizationAction<'_>) -> bool;
 
     /// True if `requester` may do `operation` on at least one resource of this type, whether or not it exists.
     fn authorize_by_resource_type(&self, requester: &Requester, operation: Operation, resource: ResourceType) -> bool;
 
     /// Every ACL that allows or denies `question` to `requester`, to explain a decision. Nothing is logged.
-    fn matching_acls(&self, _requester: &Requester, _question: Question<'_>) -> Vec<Acl> {
+    fn matching_acls(&self, _requester: &Requester, _question: AuthorizationAction<'_>) -> Vec<Acl> {
         Vec::new()
     }
 }

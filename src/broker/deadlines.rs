@@ -11,13 +11,13 @@ use ottla_metadata::Metadata;
 use ottla_partitions::Partitions;
 
 /// The minimum timeout of a write, which leaves time for the leader's own disk.
-const LOCAL_WRITE: Duration = Duration::from_secs(1);
+const WRITE_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 /// How long a client waits for a write to partitions. In Kafka the timeout applies only to the other replicas: the
 /// leader responds before the write is on its disk, so a client may send a timeout of 0. Ottla writes to disk before it
 /// responds.
 pub fn write_timeout(timeout_ms: i32) -> Duration {
-    millis(timeout_ms).max(LOCAL_WRITE)
+    millis(timeout_ms).max(WRITE_TIMEOUT_MIN)
 }
 
 /// Converts a request field in milliseconds to a duration. Negative values become zero.
@@ -63,7 +63,7 @@ mod tests {
 
     #[test]
     fn a_write_has_time_for_the_disk() {
-        assert_eq!(write_timeout(0), LOCAL_WRITE);
+        assert_eq!(write_timeout(0), WRITE_TIMEOUT_MIN);
         assert_eq!(write_timeout(30_000), Duration::from_secs(30));
     }
 }

@@ -66,7 +66,7 @@ pub struct FetchSession {
     uses_topic_ids: bool,
     order: BTreeMap<u64, CachedPartition>,
     places: HashMap<FetchKey, u64>,
-    next_place: u64,
+    next_position: u64,
     /// The positions of the partitions that the next round visits.
     listed: BTreeSet<u64>,
     /// The reader of the last request, and its change list.
@@ -96,10 +96,10 @@ impl FetchSession {
     }
 
     fn put_last(&mut self, cached: CachedPartition) {
-        self.next_place += 1;
-        self.places.insert(cached.key.clone(), self.next_place);
-        self.order.insert(self.next_place, cached);
-        self.listed.insert(self.next_place);
+        self.next_position += 1;
+        self.places.insert(cached.key.clone(), self.next_position);
+        self.order.insert(self.next_position, cached);
+        self.listed.insert(self.next_position);
     }
 
     fn forget(&mut self, key: &FetchKey) -> Option<CachedPartition> {
@@ -206,7 +206,7 @@ impl SessionRequest {
 
 struct CachedSession {
     session: Arc<Mutex<FetchSession>>,
-    used_ms: u64,
+    last_used_ms: u64,
     created_ms: u64,
     partitions: usize,
     is_follower: bool,
@@ -284,7 +284,7 @@ impl FetchSessions {
             id = id.checked_add(1).unwrap_or(1);
         }
         let session = session.clone();
-        slots.insert(id, CachedSession { session, used_ms: now_ms, created_ms: now_ms, partitions, is_follower });
+        slots.insert(id, CachedSession { session, last_used_ms: now_ms, created_ms: now_ms, partitions, is_follower });
         drop(slots);
         drop(evicted);
         Some(id)
@@ -301,7 +301,7 @@ impl FetchSessions {
             return Ok(FetchPlan::without_session(Vec::new()));
         }
         if let Some(slot) = self.slots.lock().get_mut(&id) {
-            slot.used_ms = now_ms;
+            slot.last_used_ms = now_ms;
             slot.partitions = session.order.len();
         }
         Ok(FetchPlan::in_session(&shared, &session, true, session.wanted()))
@@ -315,8 +315,8 @@ impl FetchSessions {
 fn evict(slots: &mut HashMap<i32, CachedSession>, new_session: (bool, usize), now_ms: u64) -> Option<CachedSession> {
     let (is_follower, _) = new_session;
     let is_past = |since_ms: u64| now_ms.saturating_sub(since_ms) > EVICTABLE_AFTER_MS;
-    let oldest = slots.iter().min_by_key(|(id, slot)| (slot.used_ms, **id));
-    let idle = oldest.filter(|(_, slot)| is_past(slot.used_ms)).map(|(id, _)| *id);
+    let oldest = slots.iter().min_by_key(|(id, slot)| (slot.last_used_ms, **id));
+    let idle = oldest.filter(|(_, slot)| is_past(slot.last_used_ms)).map(|(id, _)| *id);
     let is_evictable = |slot: &CachedSession| is_past(slot.created_ms) || (is_follower && !slot.is_follower);
     let evictable = slots.iter().filter(|(_, slot)| is_evictable(slot));
     let smallest = evictable.min_by_key(|(id, slot)| (slot.is_follower, slot.partitions, **id));

@@ -14,7 +14,7 @@ use crate::admin_log::AdminLog;
 use crate::deadlines::within;
 use crate::endpoints::live_brokers;
 use crate::handles::BrokerHandles;
-use crate::topics_in_creation::{CreationGuard, TopicsInCreation};
+use crate::topics_in_creation::{CreationGuard, InflightTopicCreations};
 use ottla_base::env::Env;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
@@ -35,7 +35,7 @@ pub struct TopicCreator {
     metadata: Metadata,
     partitions: Partitions,
     /// Every creation by this broker claims its name here first.
-    pub in_creation: TopicsInCreation,
+    pub in_creation: InflightTopicCreations,
 }
 
 impl TopicCreator {
@@ -46,7 +46,7 @@ impl TopicCreator {
             config: handles.config.clone(),
             metadata: handles.metadata.clone(),
             partitions: handles.partitions.clone(),
-            in_creation: TopicsInCreation::default(),
+            in_creation: InflightTopicCreations::default(),
         }
     }
 
@@ -90,7 +90,7 @@ impl TopicCreator {
             CONSUMER_OFFSETS => consumer_offsets(&config, live),
             TRANSACTION_STATE => transaction_state(&config, live),
             SHARE_GROUP_STATE => share_group_state(&config, live),
-            _ => ordinary(&config, name),
+            _ => auto_created_topic(&config, name),
         }
     }
 }
@@ -192,7 +192,7 @@ fn share_group_state(config: &Config, live: usize) -> NewTopic {
 
 /// An automatically created topic. It uses the partition count and replication factor configured on this broker. Where
 /// they are not set, -1 lets the controller choose (KAFKA-19655).
-fn ordinary(config: &Config, name: &str) -> NewTopic {
+fn auto_created_topic(config: &Config, name: &str) -> NewTopic {
     let settings = config.broker();
     let partitions = if config.is_set("num.partitions") { settings.num_partitions } else { -1 };
     let is_factor_set = config.is_set("default.replication.factor");
@@ -231,7 +231,7 @@ mod tests {
         let shape = |settings: &[(&str, &str)]| {
             let overrides = settings.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
             let loaded = Config::load(Sources { overrides, ..Sources::default() }).expect("legal settings");
-            let topic = ordinary(&loaded.config, "t");
+            let topic = auto_created_topic(&loaded.config, "t");
             (topic.partitions, topic.replication_factor)
         };
         assert_eq!(shape(&[]), (-1, -1));

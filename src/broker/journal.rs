@@ -13,7 +13,7 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{LeaderEpoch, Offset};
 use ottla_base::sabotage;
 use ottla_coordinator::shard::{Journal, TransactionMarker};
-use ottla_partitions::{Acks, Isolation, Origin, Partition, ReadRequest, Verified};
+use ottla_partitions::{Acks, Isolation, Origin, Partition, ReadRequest, TxnVerificationState};
 
 /// A partition as a journal.
 pub struct PartitionJournal {
@@ -29,7 +29,7 @@ impl PartitionJournal {
 }
 
 impl Journal for PartitionJournal {
-    fn append(&self, batch: Bytes, verified: Verified) -> Result<Offset, ErrorCode> {
+    fn append(&self, batch: Bytes, verified: TxnVerificationState) -> Result<Offset, ErrorCode> {
         // As with acks=all, the append is rejected while it could not be committed, so that nothing ends up waiting for
         // it.
         let appended = self.partition.append_verified(batch, Origin::Coordinator(self.epoch), Acks::All, verified);

@@ -3,7 +3,7 @@
 //!
 //! Invariants: at most one request to each leader is in flight, and a refresh covers at most `PARTITIONS_MAX`
 //! partitions. A caller waits at most `TIMEOUT`; responses that arrive later serve the next caller. Values older than
-//! `KNOWN_FOR` are dropped.
+//! `CACHE_TTL` are dropped.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,17 +32,17 @@ const PARTITIONS_MAX: usize = 20_000;
 const TIMEOUT: Duration = Duration::from_millis(250);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Values more recent than this are not requested again.
-const FRESH_FOR: Duration = Duration::from_secs(2);
-const KNOWN_FOR: Duration = Duration::from_secs(60);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
+const CACHE_TTL: Duration = Duration::from_secs(60);
 
 /// The latest high watermarks from other leaders.
 #[derive(Default)]
 pub struct LeaderOffsets {
-    state: Arc<Mutex<KnownOffsets>>,
+    state: Arc<Mutex<LeaderOffsetCache>>,
 }
 
 #[derive(Default)]
-struct KnownOffsets {
+struct LeaderOffsetCache {
     high_watermarks: BTreeMap<TopicIdPartition, (Offset, Instant)>,
     leaders: BTreeMap<BrokerAddress, Leader>,
 }
@@ -73,7 +73,7 @@ impl LeaderOffsets {
         let now = env.now();
         let asks = {
             let mut state = self.state.lock();
-            state.high_watermarks.retain(|_, (_, at)| now - *at < KNOWN_FOR);
+            state.high_watermarks.retain(|_, (_, at)| now - *at < CACHE_TTL);
             let asks = by_leader(image, listener, wanted.iter().filter(|id| !state.is_fresh(**id, now)));
             state.begin(connector, asks)
         };
@@ -95,9 +95,9 @@ impl LeaderOffsets {
     }
 }
 
-impl KnownOffsets {
+impl LeaderOffsetCache {
     fn is_fresh(&self, id: TopicIdPartition, now: Instant) -> bool {
-        self.high_watermarks.get(&id).is_some_and(|(_, at)| now - *at < FRESH_FOR)
+        self.high_watermarks.get(&id).is_some_and(|(_, at)| now - *at < REFRESH_INTERVAL)
     }
 
     /// The leaders without a request in flight, each with its partitions. Connections to brokers that lead none are
@@ -275,7 +275,7 @@ mod tests {
         assert_eq!(requests.load(Ordering::Relaxed), requested, "all are fresh");
 
         network.cut("asker", "h1");
-        env.sleep(KNOWN_FOR).await;
+        env.sleep(CACHE_TTL).await;
         refresh().await;
         assert_eq!(known(), [None, Some(101), None, None, None], "what is too old is not told");
     }

@@ -12,7 +12,7 @@ use ottla_security::delegation::TokenPasswords;
 use ottla_security::listeners::{SecuritySettings, kerberos_acceptor};
 
 /// The shortest time between two warnings about nodes that are not authorized.
-const REFUSED_NODES_PERIOD: Duration = Duration::from_secs(60);
+const REJECTED_NODES_PERIOD: Duration = Duration::from_secs(60);
 /// The maximum number of authentication failures logged per second.
 const FAILURES_LOGGED_MAX: i32 = 100;
 
@@ -36,7 +36,7 @@ impl LoginState {
         LoginState {
             token_passwords: TokenPasswords::new(token_key, fake_salt_key.clone()),
             failures: FailedLogins::new(settings.listeners.keys()),
-            refused_nodes: AuditLimit::one_in(REFUSED_NODES_PERIOD),
+            refused_nodes: AuditLimit::one_in(REJECTED_NODES_PERIOD),
             fake_salt_key,
             settings,
         }
@@ -51,7 +51,7 @@ impl LoginState {
 pub struct FailedLogins(BTreeMap<String, AtomicU64>, AuditLimit);
 
 /// The rate limit for log lines about authentication failures.
-pub fn failed_login_lines(failures: &FailedLogins) -> &AuditLimit {
+pub fn failed_login_log_limit(failures: &FailedLogins) -> &AuditLimit {
     &failures.1
 }
 

@@ -34,7 +34,7 @@ pub struct Lookup {
 
 /// The result of a lookup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Located {
+pub struct TimestampLookupResult {
     pub offset: Offset,
     /// -1 if the lookup was not about a record.
     pub timestamp: WallMillis,
@@ -57,7 +57,7 @@ pub fn is_known(timestamp: i64, version: i16) -> bool {
 
 /// Looks `lookup` up in a partition; `None` if there is no such record. `OffsetNotAvailable` while the committed end is
 /// not known yet.
-pub async fn locate(partition: &Partition, lookup: Lookup) -> Result<Option<Located>, ErrorCode> {
+pub async fn locate(partition: &Partition, lookup: Lookup) -> Result<Option<TimestampLookupResult>, ErrorCode> {
     let Lookup { timestamp, reader } = lookup;
     let offsets = partition.offsets_for(reader)?;
     let epoch = partition.epoch().ok_or(ErrorCode::NotLeaderOrFollower)?;
@@ -68,11 +68,13 @@ pub async fn locate(partition: &Partition, lookup: Lookup) -> Result<Option<Loca
         None => (partition.offset_for_epoch(epoch - 1, reader.leader_epoch)?.1, epoch),
     };
     let lagging = reader.isolation != Isolation::LogEnd && epoch_start > offsets.high_watermark;
-    let at = |offset| Located { offset, timestamp: -1, epoch: partition.epoch_at(offset) };
+    let at = |offset| TimestampLookupResult { offset, timestamp: -1, epoch: partition.epoch_at(offset) };
     let tier = || partition.tier_figures();
     let found = match timestamp {
         special::LATEST if lagging => return Err(ErrorCode::OffsetNotAvailable),
-        special::LATEST => return Ok(Some(Located { offset: offsets.bound(reader.isolation), timestamp: -1, epoch })),
+        special::LATEST => {
+            return Ok(Some(TimestampLookupResult { offset: offsets.bound(reader.isolation), timestamp: -1, epoch }));
+        }
         special::EARLIEST => return Ok(Some(at(offsets.log_start))),
         special::EARLIEST_LOCAL => return Ok(Some(at(tier().map_or(offsets.log_start, |tier| tier.local_start)))),
         special::LATEST_TIERED => return Ok(tier().filter(|tier| tier.runs > 0).map(|tier| at(tier.tier_end - 1))),
@@ -82,7 +84,9 @@ pub async fn locate(partition: &Partition, lookup: Lookup) -> Result<Option<Loca
         target => Box::pin(partition.offset_for_timestamp(target, reader)).await?,
     };
     match found {
-        Some(found) => Ok(Some(Located { offset: found.offset, timestamp: found.timestamp, epoch: found.epoch })),
+        Some(found) => {
+            Ok(Some(TimestampLookupResult { offset: found.offset, timestamp: found.timestamp, epoch: found.epoch }))
+        }
         None if lagging => Err(ErrorCode::OffsetNotAvailable),
         None => Ok(None),
     }

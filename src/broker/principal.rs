@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 
 use ottla_metadata::Acls;
-use ottla_security::bearer::TokenHolder;
+use ottla_security::bearer::TokenIdentity;
 use ottla_security::roles::{GROUP, USER, role_of};
 use ottla_wire::primitives::{Cursor, put_length, put_string_length, put_unsigned_varint};
 
@@ -55,7 +55,7 @@ impl Principal {
     }
 
     /// The user that a token of an identity provider names, with its groups.
-    pub fn of_token(holder: &TokenHolder) -> Principal {
+    pub fn of_token(holder: &TokenIdentity) -> Principal {
         Principal::user(&holder.user).in_groups(holder.groups.clone())
     }
 

@@ -13,7 +13,7 @@ use ottla_base::ids::TopicName;
 
 /// The names of the topics being created. Cheap to clone: clones share the same set.
 #[derive(Clone, Default)]
-pub struct TopicsInCreation(Arc<CreationState>);
+pub struct InflightTopicCreations(Arc<CreationState>);
 
 #[derive(Default)]
 struct CreationState {
@@ -23,11 +23,11 @@ struct CreationState {
 
 /// The exclusive claim to create one topic.
 pub struct CreationGuard {
-    topics: TopicsInCreation,
+    topics: InflightTopicCreations,
     name: TopicName,
 }
 
-impl TopicsInCreation {
+impl InflightTopicCreations {
     /// Claims the creation of `name`; `None` if it is already being created.
     pub fn claim(&self, name: &str) -> Option<CreationGuard> {
         let name = TopicName::from(name);
@@ -70,7 +70,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_topic_is_claimed_once_at_a_time() {
-        let topics = TopicsInCreation::default();
+        let topics = InflightTopicCreations::default();
         let claim = topics.claim("a").expect("it is free");
         assert!(topics.claim("a").is_none());
         assert!(topics.claim("b").is_some());

@@ -15,8 +15,8 @@ use ottla_security::acl::{
     Acl, AclFilter, AclRule, CLUSTER_NAME, NameMatch, PatternType, Permission, ResourcePattern, ResourceType, WILDCARD,
 };
 use ottla_tools::access::{
-    ALL_ACLS, AccessError, AclRecord, add_acls, check_new_acl, grants_of, parse_host, parse_operation, remove_acls,
-    resource_phrase, resource_word,
+    ALL_ACLS, AccessError, AclRecord, add_acls, check_new_acl, describe_resource, grants_of, parse_host,
+    parse_operation, remove_acls, resource_type_name,
 };
 
 /// List, add and remove ACLs.
@@ -58,14 +58,14 @@ enum AclsAction {
     },
     /// Add ACLs. Existing ACLs are left unchanged.
     #[command(group(ArgGroup::new("what").required(true).multiple(true).args(["operation", "producer", "consumer"])))]
-    Add(AclChoiceArgs),
+    Add(AclSelectionArgs),
     /// Remove ACLs. Use the same flags as for `add`, or --all to remove all of a principal's ACLs.
     #[command(group(
         ArgGroup::new("what").required(true).multiple(true).args(["operation", "producer", "consumer", "all"])
     ))]
     Remove {
         #[command(flatten)]
-        choice: AclChoiceArgs,
+        choice: AclSelectionArgs,
 
         /// Remove all ACLs of the principal, including deny ACLs.
         #[arg(long, conflicts_with_all = ["operation", "producer", "consumer", "resource", "prefixed", "deny", "host"])]
@@ -107,7 +107,7 @@ struct AclResourceArgs {
 }
 
 #[derive(Args)]
-struct AclChoiceArgs {
+struct AclSelectionArgs {
     /// The principal: User:name, Role:name, Group:name, or User:* for all users; can be repeated.
     #[arg(long, required = true)]
     principal: Vec<String>,
@@ -182,7 +182,13 @@ impl AclsArgs {
         Ok(())
     }
 
-    async fn remove(&self, client: &KafkaClient, choice: &AclChoiceArgs, all: bool, yes: bool) -> Result<(), String> {
+    async fn remove(
+        &self,
+        client: &KafkaClient,
+        choice: &AclSelectionArgs,
+        all: bool,
+        yes: bool,
+    ) -> Result<(), String> {
         let mut found = client.describe_acls(&ALL_ACLS).await.map_err(AccessError::from)?;
         if all {
             found.retain(|acl| choice.principal.contains(&acl.rule.principal));
@@ -223,7 +229,7 @@ impl AclResourceArgs {
     }
 }
 
-impl AclChoiceArgs {
+impl AclSelectionArgs {
     fn acls(&self, host: &str) -> Result<Vec<Acl>, String> {
         let pattern_type = if self.prefixed { PatternType::Prefixed } else { PatternType::Literal };
         let permission = if self.deny { Permission::Deny } else { Permission::Allow };
@@ -233,7 +239,10 @@ impl AclChoiceArgs {
             let operations = [client_operations(resource_type, self.producer, self.consumer), self.operation.clone()];
             if operations.iter().all(Vec::is_empty) {
                 let flag = if self.consumer { "--consumer" } else { "--producer" };
-                return Err(format!("{flag} does not apply to a {}: use --operation", resource_word(resource_type)));
+                return Err(format!(
+                    "{flag} does not apply to a {}: use --operation",
+                    resource_type_name(resource_type)
+                ));
             }
             for operation in operations.concat() {
                 let rule =
@@ -265,9 +274,9 @@ pub(super) fn print_acls(acls: &[Acl], as_json: bool) {
         return print_json(&Vec::from_iter(acls.iter().map(AclRecord::from)));
     }
     let rows = grants_of(acls).into_iter().map(|grant| {
-        let operations = grant.operation_words();
+        let operations = grant.operations_text();
         let permission = grant.permission.name().to_ascii_lowercase();
-        vec![grant.principal, permission, operations, resource_phrase(&grant.pattern), grant.host]
+        vec![grant.principal, permission, operations, describe_resource(&grant.pattern), grant.host]
     });
     print_table(&["PRINCIPAL", "PERMISSION", "OPERATIONS", "RESOURCE", "HOST"], rows);
 }

@@ -20,7 +20,7 @@ use ottla_tools::migrate::WholeNamePattern;
 use ottla_tools::records::SchemaLoader;
 use ottla_tools::seed::{Action, ApplyOptions, ApplyPlan, ApplyTarget, Change, ManagedKind, PlanSummary, Seed};
 
-const DRIFT: u8 = 3;
+const EXIT_DRIFT: u8 = 3;
 const UNMANAGED_SHOWN_MAX: usize = 10;
 
 /// Make a cluster match the topics, group settings, schemas, ACLs, quotas and policies in a directory.
@@ -158,7 +158,7 @@ impl ApplyArgs {
         } else if outcome.is_ok() {
             print_line(conclusion(summary, self.dry_run));
         }
-        outcome.map(|()| if self.dry_run && summary.has_drift() { DRIFT.into() } else { ExitCode::SUCCESS })
+        outcome.map(|()| if self.dry_run && summary.has_drift() { EXIT_DRIFT.into() } else { ExitCode::SUCCESS })
     }
 
     async fn execute(&self, plan: &ApplyPlan<'_>) -> Result<(), String> {

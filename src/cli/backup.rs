@@ -11,14 +11,14 @@ use serde::Serialize;
 use super::progress::with_progress;
 use super::{print_line, refuse};
 use ottla_base::env::Env;
-use ottla_config::Loaded;
+use ottla_config::LoadedConfig;
 use ottla_metadata::state_table::RecoveryPath;
 use ottla_server::{AdminCommand, AdminResponse, RetractBackup, SOCKET};
 use ottla_storage::backups::{self, Manifest};
 
 /// The error message for a backup that the broker has created but that this command cannot find.
-const ELSEWHERE: &str = "backup not found: the broker wrote the backup to a directory that this command cannot see. \
-    The broker may be running in a container, or under systemd with a private /tmp and /var/tmp (deleted when the \
+const BACKUP_NOT_FOUND: &str = "backup not found: the broker wrote the backup to a directory that this command cannot \
+    see. The broker may be running in a container, or under systemd with a private /tmp and /var/tmp (deleted when the \
     service stops). Choose a directory that the broker and this command share";
 
 const RING_NOT_COPIED: &str = "The backup is encrypted and does not include the key ring, the file that holds the \
@@ -59,7 +59,7 @@ pub(super) struct Backup {
 }
 
 impl Backup {
-    pub(super) fn run(&self, loaded: &Loaded) -> ExitCode {
+    pub(super) fn run(&self, loaded: &LoadedConfig) -> ExitCode {
         let directories = &loaded.config.broker().log_dirs;
         let destination = match std::path::absolute(&self.destination) {
             Ok(destination) => destination,
@@ -90,7 +90,7 @@ impl Backup {
                 // the request.
                 let request = RetractBackup { missing_backup: destination.clone() };
                 let _ = connect(directories).and_then(|(stream, socket)| send(stream, &socket, &request));
-                refuse(&format!("{}: {ELSEWHERE}", destination.display()), 1)
+                refuse(&format!("{}: {BACKUP_NOT_FOUND}", destination.display()), 1)
             }
             Ok(AdminResponse::Done { files, bytes }) => {
                 print_line(format!("{}: {files} files, {bytes} bytes", self.destination.display()));

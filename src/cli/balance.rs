@@ -70,9 +70,10 @@ impl BalanceArgs {
     }
 
     async fn show(&self, client: &KafkaClient) -> Result<(), String> {
-        let report = self.in_force(client).await?;
+        let report = self.current_report(client).await?;
         let continuous = report.is_continuous.then(|| format!("Continuous balancing is enabled ({BALANCE_ENABLE})"));
-        let sentences = Vec::from_iter(BalancingRequests::of_report(&report).sentence().into_iter().chain(continuous));
+        let sentences =
+            Vec::from_iter(BalancingRequests::from_report(&report).sentence().into_iter().chain(continuous));
         if sentences.is_empty() {
             self.shared
                 .say("No balancing run or drain is in progress. Preview the plan with `ottla balance --dry-run`");
@@ -85,7 +86,7 @@ impl BalanceArgs {
     }
 
     async fn cancel(&self, client: &KafkaClient) -> Result<(), String> {
-        let report = self.in_force(client).await?;
+        let report = self.current_report(client).await?;
         let continuous = match report.is_continuous {
             true => format!(". To stop continuous balancing, run `ottla configs set --cluster {BALANCE_ENABLE}=false`"),
             false => String::new(),
@@ -95,7 +96,7 @@ impl BalanceArgs {
         }
         balancing::cancel_run(client).await?;
         self.shared.say(format!("Balancing cancelled{continuous}"));
-        self.shared.print_if_json(&self.in_force(client).await?);
+        self.shared.print_if_json(&self.current_report(client).await?);
         Ok(())
     }
 
@@ -146,7 +147,7 @@ impl BalanceArgs {
         balancing::plan_run(client, self.replication_factor, self.shared.moves_named()).await
     }
 
-    async fn in_force(&self, client: &KafkaClient) -> Result<BalancingReport, BalancingError> {
+    async fn current_report(&self, client: &KafkaClient) -> Result<BalancingReport, BalancingError> {
         let request = BalancingRequest { moves_named: self.shared.moves_named(), ..BalancingRequest::default() };
         balancing::report(client, &request).await
     }

@@ -16,7 +16,7 @@ use super::progress::ProgressLine;
 use super::signals::Signals;
 use super::{print_error, print_line, refuse};
 use ottla_admin::balancing::{
-    BALANCE_THROTTLE, BalancingReport, BrokerBalance, MOVES_NAMED_MAX, Obstacle, PartitionMove,
+    BALANCE_THROTTLE, BalancingReport, BrokerBalance, MOVES_LISTED_MAX, PartitionMove, ReassignmentBlocker,
 };
 use ottla_base::env::Env;
 use ottla_base::phrases::{byte_size, counted, grouped, printable};
@@ -67,7 +67,7 @@ impl BalancingArgs {
     }
 
     pub(super) fn moves_named(&self) -> usize {
-        if self.all_moves || self.json { MOVES_NAMED_MAX } else { MOVES_SHOWN }
+        if self.all_moves || self.json { MOVES_LISTED_MAX } else { MOVES_SHOWN }
     }
 
     /// Prints a sentence, and appends a period.
@@ -79,7 +79,7 @@ impl BalancingArgs {
     /// Prints a plan, with its estimated duration at the `--throttle` rate. With `--json`, nothing is printed if
     /// `is_followed`, because the final state is printed instead. The tables omit the obstacles in `in_error`, which
     /// the command's error message lists.
-    pub(super) fn print_plan(&self, plan: &BalancingReport, is_followed: bool, in_error: &[Obstacle]) {
+    pub(super) fn print_plan(&self, plan: &BalancingReport, is_followed: bool, in_error: &[ReassignmentBlocker]) {
         let throttle_bytes_per_second = self.throttle.unwrap_or(plan.throttle_bytes_per_second);
         let plan = &BalancingReport { throttle_bytes_per_second, ..plan.clone() };
         if !self.json {
@@ -141,11 +141,11 @@ pub(super) async fn unless_interrupted(
 }
 
 /// Formats the obstacles for an error message, each on a new line.
-pub(super) fn reasons(obstacles: &[Obstacle]) -> String {
+pub(super) fn reasons(obstacles: &[ReassignmentBlocker]) -> String {
     String::from_iter(obstacles.iter().map(|obstacle| format!("\n  {}.", words::obstacle(obstacle))))
 }
 
-fn print_tables(plan: &BalancingReport, in_error: &[Obstacle]) {
+fn print_tables(plan: &BalancingReport, in_error: &[ReassignmentBlocker]) {
     print_table(&["BROKER", "RACK", "STATE", "REPLICAS", "LEADERS", "STORED", "DISK"], plan.brokers.iter().map(row));
     let under_way = plan.under_way.iter().map(|it| move_row(it, format!("{} copied", byte_size(it.copied_bytes))));
     let moves = Vec::from_iter(under_way.chain(plan.planned.iter().map(|it| move_row(it, "planned".into()))));
@@ -158,7 +158,7 @@ fn print_tables(plan: &BalancingReport, in_error: &[Obstacle]) {
             print_line(format_args!("and {}{hint}", counted(unnamed, "other partition")));
         }
     }
-    print_line(format_args!("\n{}.", words::work_left(plan)));
+    print_line(format_args!("\n{}.", words::remaining_work_text(plan)));
     let pinned = Some(plan.pinned_topics.join(", ")).filter(|topics| !topics.is_empty());
     let pinned = pinned.map(|topics| {
         format!(

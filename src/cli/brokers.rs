@@ -16,7 +16,7 @@ use ottla_client::{Address, BrokerDescription};
 #[derive(Args)]
 pub(super) struct BrokersArgs {
     #[command(subcommand)]
-    verb: Option<BrokerVerb>,
+    verb: Option<BrokerSubcommand>,
 
     /// Print the output as JSON.
     #[arg(long, global = true)]
@@ -27,14 +27,14 @@ pub(super) struct BrokersArgs {
 }
 
 #[derive(Subcommand)]
-enum BrokerVerb {
+enum BrokerSubcommand {
     /// List the live brokers (the default).
     List,
 }
 
 impl BrokersArgs {
     pub(super) fn run(&self) -> ExitCode {
-        let (None | Some(BrokerVerb::List)) = self.verb;
+        let (None | Some(BrokerSubcommand::List)) = self.verb;
         run_command(async |env| {
             let brokers = self.client.connect(&env).await?.describe_cluster().await?.brokers;
             let object =

@@ -29,9 +29,9 @@ const LOCAL_BROKER: &str = "localhost:9092";
 const CLIENT_ID: &str = "ottla-cli";
 
 /// How long Ottla's own commands wait for a broker that is not responding yet.
-const SHORT_WAIT: Duration = Duration::from_secs(3);
+const SHORT_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long Kafka's tools wait for a broker (`default.api.timeout.ms`).
-pub(super) const KAFKAS_WAIT: Duration = Duration::from_secs(60);
+pub(super) const KAFKA_TOOL_TIMEOUT: Duration = Duration::from_secs(60);
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 const HEADING: &str = "Connection options";
@@ -87,7 +87,7 @@ impl ClientArgs {
     /// Connects to the cluster. Fails within seconds if no broker responds.
     pub(super) async fn connect(&self, env: &Env) -> Result<KafkaClient, String> {
         let properties = self.properties()?;
-        let client = properties.connect(env, &self.bootstrap_server, SHORT_WAIT).await?;
+        let client = properties.connect(env, &self.bootstrap_server, SHORT_TIMEOUT).await?;
         Ok(properties.watched(client, properties.client_id()))
     }
 
@@ -120,7 +120,10 @@ impl ClientArgs {
         // A --command-config file often holds only credentials.
         let should_select = file.is_some() && (self.command_config.is_none() || properties.values.is_empty());
         if should_select && self.bootstrap_server.is_empty() && !properties.selects_cluster() {
-            warn(&properties.blame("this file does not select a cluster, because it does not set bootstrap.servers"));
+            warn(
+                &properties
+                    .with_location("this file does not select a cluster, because it does not set bootstrap.servers"),
+            );
         }
         Ok(properties)
     }
@@ -133,7 +136,7 @@ impl ClientProperties {
         text.extend(overrides.iter().map(|(key, value)| format!("{}={}\n", escaped(key), escaped(value))));
         let mut properties =
             ClientProperties { file: file.map(Path::to_owned), text, values: BTreeMap::new(), lines: BTreeMap::new() };
-        let entries = parse_properties(&properties.text).map_err(|why| properties.blame(&why))?;
+        let entries = parse_properties(&properties.text).map_err(|why| properties.with_location(&why))?;
         properties.values = entries.into_iter().map(|(key, entry)| (key, entry.value)).collect();
         Ok(properties)
     }
@@ -143,8 +146,8 @@ impl ClientProperties {
         let read = |path: &str| read_text(Path::new(path));
         let translated = parse_properties(&self.text)
             .and_then(|entries| librdkafka_properties::translate(&self.text, &entries, &read));
-        let translated = translated.map_err(|why| self.blame(&why))?;
-        translated.warnings.iter().for_each(|warning| warn(&self.blame(warning)));
+        let translated = translated.map_err(|why| self.with_location(&why))?;
+        translated.warnings.iter().for_each(|warning| warn(&self.with_location(warning)));
         self.text.extend(translated.added.iter().map(|(key, value)| format!("{}={}\n", escaped(key), escaped(value))));
         self.values.extend(translated.added);
         self.lines = translated.lines;
@@ -162,7 +165,7 @@ impl ClientProperties {
     /// All properties, with their placeholders resolved.
     pub(super) fn resolved(&self) -> Result<BTreeMap<String, String>, String> {
         outside_runtime(|| ClientSettings::resolved(&self.text, &environment(), MACHINE))
-            .map_err(|why| self.blame(&why))
+            .map_err(|why| self.with_location(&why))
     }
 
     /// Returns a connector with the security settings of these properties. Must be called inside a runtime.
@@ -172,14 +175,14 @@ impl ClientProperties {
         }
         let settings = outside_runtime(|| -> Result<_, String> {
             let values = security_values(&self.text, &environment(), MACHINE)?;
-            let settings = ClientSettings::of(&aws_iam::without_login(&values))?;
+            let settings = ClientSettings::of(&aws_iam::without_iam_sasl(&values))?;
             Ok((ClientSettings { java: JavaOptions::of(&environment()), ..settings }, values))
         });
         let variable =
             |name: &str| environment().into_iter().find(|(key, it)| key == name && !it.is_empty()).map(|(_, it)| it);
         let connector =
             |(settings, values)| with_iam_login(ottla_client::connector(env, &settings)?, &values, &variable, false);
-        settings.and_then(connector).map_err(|why| self.blame(&why))
+        settings.and_then(connector).map_err(|why| self.with_location(&why))
     }
 
     /// Returns the bootstrap addresses from the flag, or else from `bootstrap.servers`, or else the local broker's
@@ -189,7 +192,7 @@ impl ClientProperties {
             return addresses(&of_flag.join(",")).map_err(|why| format!("--bootstrap-server {why}"));
         }
         let listed = self.values.get("bootstrap.servers").map_or(LOCAL_BROKER, String::as_str);
-        addresses(listed).map_err(|why| self.blame(&format!("bootstrap.servers={why}")))
+        addresses(listed).map_err(|why| self.with_location(&format!("bootstrap.servers={why}")))
     }
 
     async fn connect(&self, env: &Env, of_flag: &[String], timeout: Duration) -> Result<KafkaClient, String> {
@@ -199,7 +202,7 @@ impl ClientProperties {
         let credentials = self.lines.get("sasl.jaas.config").or(self.lines.get("sasl.password"));
         Entry::reach(&connector, &bootstrap, timeout).await.map_err(|why| match credentials {
             Some(line) if why.kind() == ErrorKind::PermissionDenied => {
-                format!("{why}\n{}", self.blame(&format!("the credentials are on line {line}")))
+                format!("{why}\n{}", self.with_location(&format!("the credentials are on line {line}")))
             }
             _ if is_default => {
                 format!("{why}\nThis is the default address. Specify another with --bootstrap-server or --profile.")
@@ -238,7 +241,7 @@ impl ClientProperties {
 
     /// Prefixes an error message with the file name. If the message begins with a property name, also adds its line
     /// number.
-    pub(super) fn blame(&self, why: &str) -> String {
+    pub(super) fn with_location(&self, why: &str) -> String {
         let line = why.split([':', '=']).next().and_then(|key| self.lines.get(key));
         let line = line.map(|line| format!(" (line {line})")).unwrap_or_default();
         let is_default = why.starts_with("sasl.mechanism:") && self.get("sasl.mechanism").is_none();
@@ -262,7 +265,7 @@ pub(super) async fn connect_with(
     properties: &[(String, String)],
 ) -> Result<(KafkaClient, BTreeMap<String, String>), String> {
     let properties = ClientProperties::read(file, properties)?;
-    let client = properties.connect(env, bootstrap.map(str::to_owned).as_slice(), KAFKAS_WAIT).await?;
+    let client = properties.connect(env, bootstrap.map(str::to_owned).as_slice(), KAFKA_TOOL_TIMEOUT).await?;
     Ok((client, properties.values))
 }
 
@@ -275,7 +278,7 @@ pub(super) async fn connect_to_controller(
 ) -> Result<(KafkaClient, String), String> {
     let connector = ClientProperties::read(file, &[])?.connector(env)?;
     let bootstrap = addresses(bootstrap).map_err(|why| format!("--bootstrap-controller {why}"))?;
-    Entry::find(&connector, &bootstrap, KAFKAS_WAIT).await?.controller(&connector, id).await
+    Entry::find(&connector, &bootstrap, KAFKA_TOOL_TIMEOUT).await?.controller(&connector, id).await
 }
 
 /// Like [`connect_with`], but for one of Ottla's own commands that connects to two clusters. Without `bootstrap`, the
@@ -289,7 +292,7 @@ pub(super) async fn connect_to(
     if bootstrap.is_none() && properties.get("bootstrap.servers").is_none() {
         return Err(format!("{} does not set bootstrap.servers", file.unwrap_or(Path::new("")).display()));
     }
-    let client = properties.connect(env, bootstrap.map(str::to_owned).as_slice(), KAFKAS_WAIT).await?;
+    let client = properties.connect(env, bootstrap.map(str::to_owned).as_slice(), KAFKA_TOOL_TIMEOUT).await?;
     Ok((client, properties.values))
 }
 

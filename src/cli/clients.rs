@@ -6,11 +6,11 @@ use std::process::ExitCode;
 use clap::Args;
 
 use super::client::{ClientArgs, run_command};
-use super::output::{print_json, print_table, warn_of_silent};
+use super::output::{print_json, print_table, warn_unresponsive};
 use super::refusals::principal;
 use super::{print_error, print_line};
 use ottla_admin::clients::{ClientsRequest, ConnectedClient};
-use ottla_base::phrases::time_span;
+use ottla_base::phrases::format_duration;
 
 /// The maximum number of names that are shown in one table cell.
 const NAMES_SHOWN: usize = 3;
@@ -66,7 +66,7 @@ impl ClientsArgs {
                 client.topic(topic).await?.ok_or_else(|| format!("topic {topic} does not exist"))?;
             }
             let found = client.find_clients(&request).await?;
-            warn_of_silent(&found.silent);
+            warn_unresponsive(&found.silent);
             if !found.is_everybodys {
                 print_error(
                     "ottla: showing only your own clients; listing all clients requires the Describe permission on the \
@@ -95,14 +95,14 @@ fn row(client: &ConnectedClient, now_ms: i64) -> Vec<String> {
         client.principal.clone(),
         client.host.clone(),
         client.software_text(),
-        time_span(now_ms - client.since_ms),
-        some_of(client.written_topics().collect()),
-        some_of(client.read_topics().collect()),
+        format_duration(now_ms - client.since_ms),
+        truncated_list(client.written_topics().collect()),
+        truncated_list(client.read_topics().collect()),
     ];
     cells.map(|cell| if cell.is_empty() { "-".into() } else { cell }).into()
 }
 
-fn some_of(names: Vec<&str>) -> String {
+fn truncated_list(names: Vec<&str>) -> String {
     match names.split_at_checked(NAMES_SHOWN) {
         Some((shown, rest @ [_, ..])) => format!("{} and {} more", shown.join(","), rest.len()),
         _ => names.join(","),

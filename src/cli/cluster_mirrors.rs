@@ -14,7 +14,7 @@ use super::consume::span;
 use super::mirror_commands::MirrorInvocation;
 use super::mirror_view::{self, MirrorDetail};
 use super::signals::Signals;
-use super::streaming::{complain, run_stream, warn};
+use super::streaming::{report_error, run_stream, warn};
 use super::{MACHINE, environment, read_text, refuse};
 use ottla_admin::mirrors::{MirrorSource, TopicPatterns};
 use ottla_client::KafkaClient;
@@ -22,7 +22,7 @@ use ottla_config::{ClientSettings, JavaOptions};
 use ottla_security::aws_iam;
 use ottla_security::kerberos::{DEFAULT_KRB5_CONF, TicketSource, krb5_conf_path};
 use ottla_security::listeners::{OutgoingLogin, OutgoingSecurity, outgoing_login};
-use ottla_tools::mirrors::MirrorTopicChoice;
+use ottla_tools::mirrors::MirrorTopicFilter;
 
 const ACTIONS: &str = "Actions";
 const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -138,7 +138,7 @@ pub(super) struct ClusterMirrorsArgs {
 struct MirrorActionArgs {
     /// The action to perform. Each action can also be given as a flag, such as --start instead of `start`
     #[arg(value_name = "ACTION")]
-    verb: Option<MirrorVerb>,
+    verb: Option<MirrorSubcommand>,
 
     /// Create a mirror and check the connection to its source. Nothing is copied until --start
     #[arg(long, help_heading = ACTIONS)]
@@ -190,7 +190,7 @@ struct MirrorActionArgs {
 }
 
 #[derive(Clone, Copy, ValueEnum)]
-enum MirrorVerb {
+enum MirrorSubcommand {
     #[value(alias = "add")]
     Create,
     #[value(alias = "set")]
@@ -211,37 +211,37 @@ enum MirrorVerb {
 
 impl MirrorActionArgs {
     /// Sets the action flag that corresponds to the verb.
-    fn apply_verb(&mut self) {
+    fn apply_subcommand(&mut self) {
         let Some(verb) = self.verb else { return };
         *match verb {
-            MirrorVerb::Create => &mut self.create,
-            MirrorVerb::Alter => &mut self.alter,
-            MirrorVerb::Start => &mut self.start,
-            MirrorVerb::Stop => &mut self.stop,
-            MirrorVerb::Failback => &mut self.failback,
-            MirrorVerb::Pause => &mut self.pause,
-            MirrorVerb::Resume => &mut self.resume,
-            MirrorVerb::Recover => &mut self.recover,
-            MirrorVerb::Delete => &mut self.delete,
-            MirrorVerb::List => &mut self.list,
-            MirrorVerb::Describe => &mut self.describe,
+            MirrorSubcommand::Create => &mut self.create,
+            MirrorSubcommand::Alter => &mut self.alter,
+            MirrorSubcommand::Start => &mut self.start,
+            MirrorSubcommand::Stop => &mut self.stop,
+            MirrorSubcommand::Failback => &mut self.failback,
+            MirrorSubcommand::Pause => &mut self.pause,
+            MirrorSubcommand::Resume => &mut self.resume,
+            MirrorSubcommand::Recover => &mut self.recover,
+            MirrorSubcommand::Delete => &mut self.delete,
+            MirrorSubcommand::List => &mut self.list,
+            MirrorSubcommand::Describe => &mut self.describe,
         } = true;
     }
 }
 
 impl ClusterMirrorsArgs {
     pub(super) fn run(mut self, signals: &Signals) -> ExitCode {
-        self.action.apply_verb();
+        self.action.apply_subcommand();
         self.mirror = self.mirror.take().or(self.name.take());
         let patterns = TopicPatterns { include: self.topics.clone(), exclude: self.exclude.clone() };
-        let choice = match self.check_flags().and_then(|()| MirrorTopicChoice::new(patterns)) {
+        let choice = match self.check_flags().and_then(|()| MirrorTopicFilter::new(patterns)) {
             Ok(choice) => choice,
             Err(why) => return refuse(&why, 2),
         };
         // Read the file before starting the runtime, because a config provider may start a runtime of its own.
         let source = match self.mirror_config.as_deref().map(read_source).transpose() {
             Ok(source) => source.unwrap_or_default(),
-            Err(why) => return complain(&format!("--mirror-config {why}")),
+            Err(why) => return report_error(&format!("--mirror-config {why}")),
         };
         run_stream(async |env| {
             let client = self.client.connect(&env).await?.rotating().await?;
@@ -252,7 +252,7 @@ impl ClusterMirrorsArgs {
     async fn act(
         &self,
         client: &KafkaClient,
-        choice: &MirrorTopicChoice,
+        choice: &MirrorTopicFilter,
         source: MirrorSource,
         signals: &Signals,
     ) -> Result<ExitCode, String> {
@@ -339,7 +339,7 @@ fn read_source(file: &Path) -> Result<MirrorSource, String> {
             files.borrow_mut().insert(path.to_owned(), bytes.clone());
         })
     };
-    let security = ClientSettings::of(&aws_iam::without_login(&settings))
+    let security = ClientSettings::of(&aws_iam::without_iam_sasl(&settings))
         .and_then(|client| OutgoingSecurity::of_command(&client, &record))
         .map_err(blame)?;
     let mut files = files.into_inner();

@@ -11,7 +11,7 @@ use clap::{CommandFactory, FromArgMatches, Parser};
 use super::grammar::with_synonyms;
 use super::signals::Signals;
 use super::streaming::warn;
-use super::unused_flags::warn_of_unused;
+use super::unused_flags::warn_unused_flags;
 use super::{explain, kafka_grammar, print_line};
 use ottla_base::phrases::counted;
 use ottla_schemas::SchemaType;
@@ -153,9 +153,9 @@ pub(super) fn run_named(words: &[OsString]) -> Option<ExitCode> {
         }
         words.splice(2.., found.options);
     }
-    let matches = tree.try_get_matches_from(words).inspect(warn_of_unused);
+    let matches = tree.try_get_matches_from(words).inspect(warn_unused_flags);
     Some(match matches.and_then(|matches| ClientCommand::from_arg_matches(&matches)) {
-        Ok(command) => command.run(&Signals::end_the_process(false)),
+        Ok(command) => command.run(&Signals::exit_on_signal(false)),
         Err(wrong) => explain(&wrong, is_kafkas && !is_standard),
     })
 }

@@ -15,7 +15,8 @@ use super::{print_error, print_line, refuse};
 use ottla_base::ids::BrokerId;
 use ottla_base::phrases::printable;
 use ottla_client::{
-    ConfigChange, ConfigDescription, ConfigResource, ConfigSource, ConfigValue, KafkaClient, QuotaKind, QuotaOwner,
+    ClientQuotaEntity, ConfigChange, ConfigDescription, ConfigResource, ConfigSource, ConfigValue, KafkaClient,
+    QuotaEntityType,
 };
 use ottla_config::broker_row;
 use ottla_tools::change_warnings::PlannedChange;
@@ -57,7 +58,7 @@ pub(super) struct ConfigsArgs {
     json: bool,
 
     #[command(flatten)]
-    owner: ConfigOwnerArgs,
+    owner: ConfigTargetArgs,
 
     #[command(flatten)]
     client: ClientArgs,
@@ -98,7 +99,7 @@ enum ConfigsAction {
 }
 
 #[derive(Args)]
-struct ConfigOwnerArgs {
+struct ConfigTargetArgs {
     /// Show or change the settings of this topic.
     #[arg(long, global = true, help_heading = OWNER)]
     topic: Option<String>,
@@ -145,9 +146,9 @@ struct ConfigOwnerArgs {
     quotas: bool,
 }
 
-enum ConfigOwner {
+enum ConfigTarget {
     Resource(ConfigResource),
-    Quota(QuotaOwner),
+    Quota(ClientQuotaEntity),
     AllQuotas,
 }
 
@@ -163,7 +164,7 @@ impl ConfigsArgs {
             Some(ConfigsAction::Delete { keys, .. }) => (&[], keys.iter().map(|key| change(key, None)).collect()),
         };
         let owner = match self.owner.read() {
-            Ok(ConfigOwner::AllQuotas) if !changes.is_empty() => {
+            Ok(ConfigTarget::AllQuotas) if !changes.is_empty() => {
                 return refuse("--quotas only lists quotas. To change one, use --user, --client-id or --ip instead", 2);
             }
             Ok(owner) => owner,
@@ -172,11 +173,11 @@ impl ConfigsArgs {
         run_command(async |env| {
             let client = self.client.connect(&env).await?;
             match &owner {
-                ConfigOwner::Resource(of) if changes.is_empty() => self.describe(&client, of, keys).await,
-                ConfigOwner::Resource(of) => self.alter(&client, of, &changes).await,
-                ConfigOwner::Quota(of) if changes.is_empty() => self.describe_quotas(&client, Some(of), keys).await,
-                ConfigOwner::Quota(of) => self.alter_quotas(&client, of, &changes).await,
-                ConfigOwner::AllQuotas => self.describe_quotas(&client, None, keys).await,
+                ConfigTarget::Resource(of) if changes.is_empty() => self.describe(&client, of, keys).await,
+                ConfigTarget::Resource(of) => self.alter(&client, of, &changes).await,
+                ConfigTarget::Quota(of) if changes.is_empty() => self.describe_quotas(&client, Some(of), keys).await,
+                ConfigTarget::Quota(of) => self.alter_quotas(&client, of, &changes).await,
+                ConfigTarget::AllQuotas => self.describe_quotas(&client, None, keys).await,
             }
         })
     }
@@ -238,7 +239,7 @@ impl ConfigsArgs {
     async fn describe_quotas(
         &self,
         client: &KafkaClient,
-        of: Option<&QuotaOwner>,
+        of: Option<&ClientQuotaEntity>,
         keys: &[String],
     ) -> Result<(), String> {
         let quotas = client.describe_quotas().await?;
@@ -252,7 +253,7 @@ impl ConfigsArgs {
             });
             print_json(&rows.collect::<Vec<_>>());
         } else if limits.is_empty() {
-            let whose = of.map_or("any client".into(), QuotaOwner::to_string);
+            let whose = of.map_or("any client".into(), ClientQuotaEntity::to_string);
             print_error(&format!("No matching quota is set for {}.", printable(&whose)));
         } else {
             let rows =
@@ -265,7 +266,7 @@ impl ConfigsArgs {
     async fn alter_quotas(
         &self,
         client: &KafkaClient,
-        of: &QuotaOwner,
+        of: &ClientQuotaEntity,
         changes: &[ConfigChange],
     ) -> Result<(), String> {
         let limits = changes.iter().map(|change| quota_change(of, change)).collect::<Result<Vec<_>, _>>()?;
@@ -289,15 +290,15 @@ impl ConfigsArgs {
     }
 }
 
-impl ConfigOwnerArgs {
+impl ConfigTargetArgs {
     // clap checks for conflicts only among flags on the same side of a subcommand, and these flags may appear on either
     // side.
-    fn read(&self) -> Result<ConfigOwner, String> {
-        let mut quota = QuotaOwner::default();
+    fn read(&self) -> Result<ConfigTarget, String> {
+        let mut quota = ClientQuotaEntity::default();
         let parts = [
-            (QuotaKind::User, &self.user, self.default_user),
-            (QuotaKind::ClientId, &self.client_id, self.default_client_id),
-            (QuotaKind::Ip, &self.ip, self.default_ip),
+            (QuotaEntityType::User, &self.user, self.default_user),
+            (QuotaEntityType::ClientId, &self.client_id, self.default_client_id),
+            (QuotaEntityType::Ip, &self.ip, self.default_ip),
         ];
         for (kind, name, is_default) in parts {
             match (name, is_default) {
@@ -313,10 +314,10 @@ impl ConfigOwnerArgs {
             self.cluster.then_some(ConfigResource::BrokerDefaults),
             self.group.clone().map(ConfigResource::Group),
         ];
-        let is_mixed = quota.0.len() > 1 && quota.0.contains_key(&QuotaKind::Ip);
-        let mut owners: Vec<_> = resources.into_iter().flatten().map(ConfigOwner::Resource).collect();
-        owners.extend((!quota.0.is_empty()).then_some(ConfigOwner::Quota(quota)));
-        owners.extend(self.quotas.then_some(ConfigOwner::AllQuotas));
+        let is_mixed = quota.0.len() > 1 && quota.0.contains_key(&QuotaEntityType::Ip);
+        let mut owners: Vec<_> = resources.into_iter().flatten().map(ConfigTarget::Resource).collect();
+        owners.extend((!quota.0.is_empty()).then_some(ConfigTarget::Quota(quota)));
+        owners.extend(self.quotas.then_some(ConfigTarget::AllQuotas));
         let flags = "--topic, --broker, --cluster, --group, --user, --client-id, --ip and --quotas";
         match owners.pop() {
             Some(owner) if owners.is_empty() && !is_mixed => Ok(owner),
@@ -339,7 +340,10 @@ pub(super) async fn configs_of(client: &KafkaClient, of: &ConfigResource) -> Res
 }
 
 /// Parses a change into a quota name and a numeric value. Fails if the quota is not valid for the owner.
-pub(super) fn quota_change<'a>(of: &QuotaOwner, change: &'a ConfigChange) -> Result<(&'a str, Option<f64>), String> {
+pub(super) fn quota_change<'a>(
+    of: &ClientQuotaEntity,
+    change: &'a ConfigChange,
+) -> Result<(&'a str, Option<f64>), String> {
     let ConfigChange { name, value } = change;
     if !of.keys().contains(&name.as_str()) {
         return Err(format!("{name} is not a valid quota for {of}: expected one of {}", of.keys().join(", ")));

@@ -9,7 +9,7 @@ use super::output::{print_json, print_table};
 use super::print_line;
 use ottla_admin::connect::{ConnectorAction, ConnectorDetails, ConnectorStatus, HIDDEN, WORKER_ERROR};
 use ottla_base::error::ErrorCode;
-use ottla_base::phrases::{grouped, printable, shell_word};
+use ottla_base::phrases::{grouped, printable, shell_quote};
 use ottla_tools::connect::{ConnectClient, ConnectError, change_summary, failures};
 
 /// List, describe, pause, resume and restart Kafka Connect connectors.
@@ -226,7 +226,7 @@ fn lag_text(lag: Option<i64>) -> String {
 /// Formats a command line for one connector, quoted so that it is safe to paste into a shell.
 fn command_line(connect: &ConnectClient, verb: &str, cluster: &str, name: &str) -> String {
     let cluster =
-        if connect.clusters.len() > 1 { format!(" --cluster={}", shell_word(cluster)) } else { String::new() };
+        if connect.clusters.len() > 1 { format!(" --cluster={}", shell_quote(cluster)) } else { String::new() };
     let separator = if name.starts_with('-') { " --" } else { "" };
-    format!("ottla connect {verb}{cluster}{separator} {}", shell_word(name))
+    format!("ottla connect {verb}{cluster}{separator} {}", shell_quote(name))
 }

@@ -9,17 +9,17 @@ use std::time::Duration;
 use clap::Args;
 
 use super::client::{connect_with, with_schema_stack};
-use super::console_properties::{check_fixed, check_given, merged, pair};
+use super::console_properties::{check_fixed, check_known, merged, pair};
 use super::console_schemas::SchemaProperties;
 use super::consume::{ISOLATION_LEVELS, visible};
 use super::signals::Signals;
-use super::streaming::{complain, record_output, run_stream, until_signal, warn};
+use super::streaming::{record_output, report_error, run_stream, until_signal, warn};
 use super::{print_error, print_line};
 use ottla_base::env::Env;
-use ottla_client::{GroupConsumerSettings, KafkaClient, ResetPolicy, TopicInterest, Visible};
+use ottla_client::{GroupConsumerSettings, IsolationLevel, KafkaClient, OffsetResetPolicy, TopicSubscription};
 use ottla_tools::records::{
-    ConsumeEnd, Consumption, LogPosition, PrintFormat, RangePlan, RangeStart, RecordPrinter, StopRequest,
-    created_topic, kafka_layout,
+    ConsumeEnd, ConsumeSession, LogPosition, PrintFormat, RangePlan, RangeStart, RecordPrinter, StopRequest,
+    fetch_or_create_topic, kafka_layout,
 };
 
 /// The class names of the default formatter: since Kafka 3.8, and in earlier versions.
@@ -127,10 +127,10 @@ pub(super) struct ConsoleConsumerArgs {
 }
 
 /// The effective options, combined from the flags and the client properties.
-struct ConsoleChoices {
+struct ConsoleConsumerOptions {
     group: Option<String>,
-    reset: ResetPolicy,
-    visible: Visible,
+    reset: OffsetResetPolicy,
+    visible: IsolationLevel,
     commits: bool,
     creates: bool,
 }
@@ -155,22 +155,24 @@ impl ConsoleConsumerArgs {
     async fn consume(&self, env: &Env, signals: &Signals, has_schemas: bool) -> Result<ExitCode, String> {
         let printer = self.printer(env, has_schemas)?;
         let given = [&*self.consumer_property, &*self.command_property].concat();
-        check_given(&given)?;
+        check_known(&given)?;
         let topics = match &self.include {
-            Some(pattern) => TopicInterest::matching(pattern).map_err(|why| format!("--include {pattern}: {why}"))?,
-            None => TopicInterest::Listed(self.topic.iter().cloned().collect()),
+            Some(pattern) => {
+                TopicSubscription::matching(pattern).map_err(|why| format!("--include {pattern}: {why}"))?
+            }
+            None => TopicSubscription::Listed(self.topic.iter().cloned().collect()),
         };
         let file = self.command_config.as_deref().or(self.consumer_config.as_deref());
         let (client, properties) = connect_with(env, self.bootstrap_server.as_deref(), file, &given).await?;
-        let ConsoleChoices { group, reset, visible, commits, creates } = self.choices(&properties)?;
+        let ConsoleConsumerOptions { group, reset, visible, commits, creates } = self.choices(&properties)?;
         let stop = StopRequest::default();
         let timeout_ms = self.timeout_ms.and_then(|ms| u64::try_from(ms).ok());
-        let mut consumption = Consumption::new(env, printer, timeout_ms.map(Duration::from_millis), &stop);
+        let mut consumption = ConsumeSession::new(env, printer, timeout_ms.map(Duration::from_millis), &stop);
         self.find_topic(&client, creates).await?;
         let (end, signal) = if let Some(group) = group {
             let properties = Vec::from_iter(properties);
             let (second, _) = connect_with(env, self.bootstrap_server.as_deref(), None, &properties).await?;
-            let settings = Consumption::member_settings(&group, reset, visible);
+            let settings = ConsumeSession::member_settings(&group, reset, visible);
             let settings = GroupConsumerSettings { commits_itself: commits, ..settings };
             until_signal(env, signals, &stop, Box::pin(consumption.of_group([client, second], settings, topics))).await
         } else {
@@ -187,7 +189,7 @@ impl ConsoleConsumerArgs {
             _ => {}
         }
         print_error(&format!("Processed a total of {} messages", consumption.printed()));
-        let code = end.map_or_else(|why| complain(&why), |_| ExitCode::SUCCESS);
+        let code = end.map_or_else(|why| report_error(&why), |_| ExitCode::SUCCESS);
         Ok(signal.unwrap_or(code))
     }
 
@@ -205,14 +207,14 @@ impl ConsoleConsumerArgs {
             printer.id_separator = id_separator;
         }
         if self.skip_message_on_error {
-            printer.pass_over_undecodable(|why| {
+            printer.skip_undecodable(|why| {
                 print_error(&format!("ERROR Error processing message, skipping this message: {why}"));
             });
         }
         Ok(printer)
     }
 
-    fn choices(&self, properties: &BTreeMap<String, String>) -> Result<ConsoleChoices, String> {
+    fn choices(&self, properties: &BTreeMap<String, String>) -> Result<ConsoleConsumerOptions, String> {
         check_fixed(properties, &FIXED)?;
         if self.include.is_some() {
             check_fixed(properties, &[("exclude.internal.topics", "true")])?;
@@ -232,12 +234,12 @@ impl ConsoleConsumerArgs {
         let resets = if self.from_beginning { &["earliest"][..] } else { &["latest", "earliest", "none"] };
         let because = |why| if self.from_beginning { format!("{why} when --from-beginning is set") } else { why };
         let level = choice("isolation.level", &["read_uncommitted", "read_committed"])?;
-        Ok(ConsoleChoices {
+        Ok(ConsoleConsumerOptions {
             group: groups.first().map(|group| group.trim().to_owned()),
             reset: match choice("auto.offset.reset", resets).map_err(because)? {
-                "earliest" => ResetPolicy::Earliest,
-                "latest" => ResetPolicy::Latest,
-                _ => ResetPolicy::Fail,
+                "earliest" => OffsetResetPolicy::Earliest,
+                "latest" => OffsetResetPolicy::Latest,
+                _ => OffsetResetPolicy::Fail,
             },
             visible: visible(self.isolation_level.as_deref().unwrap_or(level)),
             commits: choice("enable.auto.commit", &["true", "false"])? == "true",
@@ -247,7 +249,7 @@ impl ConsoleConsumerArgs {
 
     async fn find_topic(&self, client: &KafkaClient, creates: bool) -> Result<(), String> {
         let Some(topic) = &self.topic else { return Ok(()) };
-        let found = if creates { created_topic(client, topic).await? } else { client.topic(topic).await? };
+        let found = if creates { fetch_or_create_topic(client, topic).await? } else { client.topic(topic).await? };
         match (found, self.partition) {
             (None, Some(_)) => return Err(format!("topic {topic} does not exist")),
             (None, None) => warn(&format!("topic {topic} does not exist; waiting for it")),
@@ -258,19 +260,21 @@ impl ConsoleConsumerArgs {
 
     /// Returns the start position for a consumer without a group. As in Kafka, `reset` applies if the offset is out of
     /// range.
-    async fn start(&self, client: &KafkaClient, reset: ResetPolicy) -> Result<LogPosition, String> {
+    async fn start(&self, client: &KafkaClient, reset: OffsetResetPolicy) -> Result<LogPosition, String> {
         if let (Some(topic), Some(partition)) = (&self.topic, self.partition) {
             let default = if self.from_beginning { LogPosition::Start } else { LogPosition::End };
             match self.offset.unwrap_or(default) {
-                LogPosition::Offset(at) if client.fetch(topic, partition, at, Visible::Everything).await?.is_none() => {
-                }
+                LogPosition::Offset(at)
+                    if client.fetch(topic, partition, at, IsolationLevel::Everything).await?.is_none() => {}
                 position => return Ok(position),
             }
         }
         match reset {
-            ResetPolicy::Earliest => Ok(LogPosition::Start),
-            ResetPolicy::Latest => Ok(LogPosition::End),
-            ResetPolicy::Fail => Err("there is no valid offset to start from, and auto.offset.reset is none".into()),
+            OffsetResetPolicy::Earliest => Ok(LogPosition::Start),
+            OffsetResetPolicy::Latest => Ok(LogPosition::End),
+            OffsetResetPolicy::Fail => {
+                Err("there is no valid offset to start from, and auto.offset.reset is none".into())
+            }
         }
     }
 }

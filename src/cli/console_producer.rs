@@ -7,16 +7,16 @@ use std::process::ExitCode;
 use clap::Args;
 
 use super::client::{connect_with, with_schema_stack};
-use super::console_properties::{check_fixed, check_given, merged, pair};
+use super::console_properties::{check_fixed, check_known, merged, pair};
 use super::console_schemas::SchemaProperties;
 use super::signals::Signals;
-use super::streaming::{CODECS, codec_named, complain, run_stream, until_signal, warn};
+use super::streaming::{CODECS, codec_named, report_error, run_stream, until_signal, warn};
 use super::{print_error, print_line};
 use ottla_base::env::Env;
 use ottla_base::phrases::printable;
 use ottla_schemas::SchemaType;
 use ottla_tools::records::{
-    KafkaLineReader, LineFormat, LineHandling, LineMeaning, LineRules, StopRequest, TopicProducer, produce_lines,
+    KafkaLineReader, LineContent, LineFormat, LinePipeline, LineRules, StopRequest, TopicProducer, produce_lines,
 };
 
 const ROUND_ROBIN: &str = "org.apache.kafka.clients.producer.RoundRobinPartitioner";
@@ -120,10 +120,10 @@ impl ConsoleProducerArgs {
             Some(schema_type) => Some(SchemaProperties(&mut reader).encoder(env, &self.topic, schema_type).await?),
             None => None,
         };
-        let meaning = LineMeaning::Kafka(Box::new(KafkaLineReader::new(reader, warn)?));
+        let meaning = LineContent::Kafka(Box::new(KafkaLineReader::new(reader, warn)?));
         let format = LineFormat { rules: LineRules::Java, meaning, partition: None, headers: Vec::new(), delay: None };
         let given = [&*self.producer_property, &*self.command_property].concat();
-        check_given(&given)?;
+        check_known(&given)?;
         let file = self.command_config.as_deref().or(self.producer_config.as_deref());
         let (client, mut properties) = connect_with(env, self.bootstrap_server.as_deref(), file, &given).await?;
         let is_round_robin = properties.get("partitioner.class").is_some_and(|class| class.trim() == ROUND_ROBIN);
@@ -134,19 +134,19 @@ impl ConsoleProducerArgs {
         let codec = codec_named(self.compression_codec.as_deref().unwrap_or_default());
         let mut producer = TopicProducer::open(&client, &self.topic, codec).await?;
         if is_round_robin {
-            producer.place_round_robin();
+            producer.use_round_robin();
         }
         if !self.sync {
-            producer.pass_over_refused(|line, why| {
+            producer.skip_rejected(|line, why| {
                 print_error(&format!("ERROR Error when sending message of line {line}: {}", printable(why)));
             });
         }
         let is_typed = io::stdin().is_terminal() && io::stdout().is_terminal();
         let input: Box<dyn Read + Send> = if is_typed { Box::new(PromptedInput) } else { Box::new(io::stdin()) };
         let stop = StopRequest::default();
-        let produced = produce_lines(env, &mut producer, LineHandling { format, encoder, checks: None }, input, &stop);
+        let produced = produce_lines(env, &mut producer, LinePipeline { format, encoder, checks: None }, input, &stop);
         let (produced, signal) = until_signal(env, signals, &stop, produced).await;
-        let code = produced.map_or_else(|why| complain(&why), |()| ExitCode::SUCCESS);
+        let code = produced.map_or_else(|why| report_error(&why), |()| ExitCode::SUCCESS);
         Ok(signal.unwrap_or(code))
     }
 }

@@ -10,7 +10,7 @@ use ottla_config::parse_properties;
 
 /// The prefixes of the accepted client properties: those that are used, and those that only tune the timeouts and
 /// buffers of Java clients.
-const TAKEN: [&str; 37] = [
+const ACCEPTED_PREFIXES: [&str; 37] = [
     "acks",
     "allow.auto.create.topics",
     "auto.commit.interval.ms",
@@ -65,11 +65,11 @@ pub(super) fn merged(file: Option<&Path>, pairs: &[(String, String)]) -> Result<
 
 /// Returns true for a property that is common in ordinary client properties files.
 pub(super) fn is_taken(key: &str) -> bool {
-    TAKEN.iter().any(|taken| key.starts_with(taken))
+    ACCEPTED_PREFIXES.iter().any(|taken| key.starts_with(taken))
 }
 
 /// Rejects unknown client properties on the command line. Files are not checked, because other programs may share them.
-pub(super) fn check_given(pairs: &[(String, String)]) -> Result<(), String> {
+pub(super) fn check_known(pairs: &[(String, String)]) -> Result<(), String> {
     let unknown = pairs.iter().find(|(key, _)| !is_taken(key));
     unknown.map_or(Ok(()), |(key, _)| Err(format!("the client property {key} is not supported")))
 }

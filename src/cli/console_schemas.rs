@@ -14,7 +14,7 @@ use super::streaming::warn;
 use ottla_base::env::Env;
 use ottla_schemas::{JsonStyle, SchemaRef, SchemaType};
 use ottla_tools::records::{
-    KeyOrValue, PartSchema, RecordEncoder, RecordView, SchemaLoadFailure, SchemaLoader, id_in, take_switch,
+    KeyOrValue, PartSchema, RecordEncoder, RecordView, SchemaLoadFailure, SchemaLoader, id_in, take_bool_property,
 };
 use ottla_tools::remote_registry::{DraftReference, SchemaDraft};
 
@@ -28,7 +28,7 @@ impl SchemaProperties<'_> {
     /// value.
     pub(super) fn view(&mut self, env: &Env) -> Result<(RecordView, Option<String>), String> {
         let mut view = RecordView::new(env, self.schemas(env)?, |_| ());
-        if take_switch(self.0, "preserve.json.field.name", false) {
+        if take_bool_property(self.0, "preserve.json.field.name", false) {
             warn("preserve.json.field.name is not supported: Protobuf fields are printed with their JSON names");
         }
         // Confluent's formatter ignores this property.
@@ -42,7 +42,7 @@ impl SchemaProperties<'_> {
         });
         view.style = JsonStyle::Exact;
         let separator = self.0.remove("schema.id.separator").unwrap_or_else(|| "\t".into());
-        Ok((view, take_switch(self.0, "print.schema.ids", false).then_some(separator)))
+        Ok((view, take_bool_property(self.0, "print.schema.ids", false).then_some(separator)))
     }
 
     /// Returns the producer's record encoder. Registers the schemas, unless the properties disable that.
@@ -54,9 +54,10 @@ impl SchemaProperties<'_> {
     ) -> Result<RecordEncoder, String> {
         let schemas = self.schemas(env)?;
         let mut encoder = RecordEncoder::new(schemas.clone(), topic, JsonStyle::Exact);
-        let registers = take_switch(self.0, "auto.register", true) & take_switch(self.0, "auto.register.schemas", true);
-        let uses_latest = take_switch(self.0, "use.latest.version", false);
-        let normalize = take_switch(self.0, "normalize.schemas", false);
+        let registers = take_bool_property(self.0, "auto.register", true)
+            & take_bool_property(self.0, "auto.register.schemas", true);
+        let uses_latest = take_bool_property(self.0, "use.latest.version", false);
+        let normalize = take_bool_property(self.0, "normalize.schemas", false);
         let has_keys = self.0.get("parse.key").is_some_and(|word| word.trim().eq_ignore_ascii_case("true"));
         let has_plain_keys = match self.0.remove("key.serializer") {
             Some(class) if class.trim() != STRING_SERIALIZER => {
@@ -93,7 +94,7 @@ impl SchemaProperties<'_> {
                     schemas.named(id, &subject).await?
                 }
                 (None, draft) if uses_latest && (draft.is_none() || !registers) => schemas
-                    .of_subject(&subject, None)
+                    .load_by_subject(&subject, None)
                     .await?
                     .ok_or_else(|| format!("subject {subject} does not exist"))?,
                 (None, Some(draft)) => {

@@ -8,17 +8,17 @@ use clap::Args;
 
 use super::client::{ClientArgs, with_schema_stack};
 use super::grammar::TopicListArgs;
-use super::proto_choice::ProtoChoiceArgs;
+use super::proto_choice::ProtoSchemaArgs;
 use super::registry_access::RecordRegistryArgs;
 use super::signals::Signals;
-use super::streaming::{complain, output_closed, record_output, run_stream, separator, until_signal, warn};
+use super::streaming::{output_closed, record_output, report_error, run_stream, separator, until_signal, warn};
 use super::{print_error, refuse};
 use ottla_base::env::Env;
 use ottla_base::ids::WallMillis;
-use ottla_client::{KafkaClient, ResetPolicy, TopicInterest, Visible};
-use ottla_tools::quantities::parse_span_ms;
+use ottla_client::{IsolationLevel, KafkaClient, OffsetResetPolicy, TopicSubscription};
+use ottla_tools::quantities::parse_duration_ms;
 use ottla_tools::records::{
-    ConsumeEnd, Consumption, CsvLayout, LineLayout, LogPosition, PrintFormat, PrintedColumn, RangePlan, RangeStart,
+    ConsumeEnd, ConsumeSession, CsvLayout, LineLayout, LogPosition, PrintFormat, PrintedColumn, RangePlan, RangeStart,
     RecordCondition, RecordPrinter, RecordView, StopRequest, field_path,
 };
 
@@ -137,7 +137,7 @@ pub(super) struct ConsumeArgs {
     output: RecordOutputArgs,
 
     #[command(flatten)]
-    proto: ProtoChoiceArgs,
+    proto: ProtoSchemaArgs,
 
     #[command(flatten)]
     registry: RecordRegistryArgs,
@@ -251,7 +251,7 @@ impl ConsumeArgs {
         let stop = StopRequest::default();
         let has_end = plan.until.is_some() || self.max_messages.is_some();
         let printer = self.printer(env, &client).await?;
-        let mut consumption = Consumption::new(env, printer, self.timeout, &stop);
+        let mut consumption = ConsumeSession::new(env, printer, self.timeout, &stop);
         let closed = stop.clone();
         env.spawn(async move {
             output_closed().await;
@@ -259,11 +259,11 @@ impl ConsumeArgs {
         });
         let consumed = Box::pin(async {
             if self.latest {
-                return consumption.of_latest(&client, &plan, warn).await;
+                return consumption.print_latest_per_key(&client, &plan, warn).await;
             }
             let Some(group) = &self.group else { return consumption.of_ranges(&client, &plan, warn).await };
-            let reset = if self.from_beginning { ResetPolicy::Earliest } else { ResetPolicy::Latest };
-            let settings = Consumption::member_settings(group, reset, plan.visible);
+            let reset = if self.from_beginning { OffsetResetPolicy::Earliest } else { OffsetResetPolicy::Latest };
+            let settings = ConsumeSession::member_settings(group, reset, plan.visible);
             consumption.of_group([client, second], settings, plan.topics).await
         });
         let outcome = until_signal(env, signals, &stop, consumed).await;
@@ -271,7 +271,7 @@ impl ConsumeArgs {
         Ok(match outcome {
             (Ok(ConsumeEnd::Stopped), Some(signal)) if has_end => signal,
             (Ok(_), _) => ExitCode::SUCCESS,
-            (Err(why), _) => complain(&why),
+            (Err(why), _) => report_error(&why),
         })
     }
 
@@ -297,7 +297,7 @@ impl ConsumeArgs {
         let until = until.or(self.latest.then_some(LogPosition::End));
         let default = if self.from_beginning || until.is_some() { LogPosition::Start } else { LogPosition::End };
         Ok(RangePlan {
-            topics: TopicInterest::Listed(self.topics.names().into_iter().map(str::to_owned).collect()),
+            topics: TopicSubscription::Listed(self.topics.names().into_iter().map(str::to_owned).collect()),
             partitions: self.partition.clone(),
             from: self.last.map_or(RangeStart::At(from.unwrap_or(default)), RangeStart::Last),
             until: until.or((self.last.is_some() && !self.follow).then_some(LogPosition::End)),
@@ -340,20 +340,20 @@ fn column(text: &str) -> Result<String, &'static str> {
 }
 
 /// Returns which records are visible at `level`, which is one of the [`ISOLATION_LEVELS`].
-pub(super) fn visible(level: &str) -> Visible {
-    if level == ISOLATION_LEVELS[0] { Visible::Committed } else { Visible::Everything }
+pub(super) fn visible(level: &str) -> IsolationLevel {
+    if level == ISOLATION_LEVELS[0] { IsolationLevel::Committed } else { IsolationLevel::Everything }
 }
 
 pub(super) fn span(text: &str) -> Result<Duration, &'static str> {
-    span_or_zero(text)
+    duration_or_zero(text)
         .ok()
         .filter(|span| !span.is_zero())
         .ok_or("expected a duration with a unit, such as 500ms or 10s")
 }
 
 /// Parses a duration, which may be zero. A number without a unit is in seconds.
-pub(super) fn span_or_zero(text: &str) -> Result<Duration, &'static str> {
-    let of_units = || Some(Duration::from_millis(parse_span_ms(text)?.unsigned_abs()));
+pub(super) fn duration_or_zero(text: &str) -> Result<Duration, &'static str> {
+    let of_units = || Some(Duration::from_millis(parse_duration_ms(text)?.unsigned_abs()));
     let span = text.parse::<u32>().ok().map(|seconds| Duration::from_secs(seconds.into())).or_else(of_units);
     span.ok_or("expected a duration, such as 90s or 5m")
 }

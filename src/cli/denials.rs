@@ -6,7 +6,7 @@ use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use super::print_error;
-use ottla_admin::refusals::RefusedRequest;
+use ottla_admin::refusals::RejectedRequest;
 use ottla_base::phrases::printable;
 use ottla_client::{ClientError, KafkaClient, take_denial};
 use ottla_wire::schema::api_name;
@@ -68,7 +68,7 @@ impl WatchedClient {
         }
     }
 
-    fn is_about(&self, denial: &ClientError, row: &RefusedRequest) -> bool {
+    fn is_about(&self, denial: &ClientError, row: &RejectedRequest) -> bool {
         let ClientError::Refused { refusal, api, .. } = denial else { return false };
         !row.is_allowed_now
             && api_name(*api).is_none_or(|name| name == row.api)
@@ -80,7 +80,7 @@ impl WatchedClient {
 }
 
 /// Formats the commands that would allow a request, each indented below its purpose.
-pub(super) fn remedy_lines(row: &RefusedRequest) -> Vec<String> {
+pub(super) fn remedy_lines(row: &RejectedRequest) -> Vec<String> {
     let mut lines = Vec::new();
     for remedy in &row.remedies {
         lines.push(format!("  {}:", remedy.purpose));

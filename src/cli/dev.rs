@@ -163,7 +163,7 @@ impl DevArgs {
             Box::pin(load(client.clone(), seed, addresses)).await.map_err(|why| format!("--seed: {why}"))?;
             if self.demo {
                 shop.set(Some(
-                    Box::pin(prepare_shop(&client, addresses)).await.map_err(|why| format!("--demo: {why}"))?,
+                    Box::pin(prepare_demo(&client, addresses)).await.map_err(|why| format!("--demo: {why}"))?,
                 ));
             }
             Ok(())
@@ -193,7 +193,7 @@ async fn load(client: KafkaClient, seed: &Seed, addresses: &DevAddresses) -> Res
     load_seed(seed, &target).await
 }
 
-async fn prepare_shop(client: &KafkaClient, addresses: &DevAddresses) -> Result<DemoShop, String> {
+async fn prepare_demo(client: &KafkaClient, addresses: &DevAddresses) -> Result<DemoShop, String> {
     let registry = Arc::new(registry_of(client.env(), &addresses.registry_url, &BTreeMap::new())?);
     DemoShop::prepare(client, registry).await.map_err(|error| error.to_string())
 }

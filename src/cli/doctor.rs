@@ -54,7 +54,7 @@ impl Doctor {
                 } else {
                     print_line(&report)
                 }
-                ExitCode::from(u8::from(!report.is_like_kafka()))
+                ExitCode::from(u8::from(!report.is_kafka_compatible()))
             }
         })
     }
@@ -85,7 +85,7 @@ fn report_json(report: &ProbeReport) -> Value {
         .iter()
         .map(|(name, (min, max, finalized))| json!({"name": name, "versions": [min, max], "finalized": finalized}));
     json!({
-        "ok": report.is_like_kafka(), "address": report.address,
+        "ok": report.is_kafka_compatible(), "address": report.address,
         "cluster": Vec::from_iter(report.cluster.iter().map(|(name, value)| json!({"name": name, "value": value}))),
         "features": Vec::from_iter(features), "apis": Vec::from_iter(apis), "checks": Vec::from_iter(checks),
     })

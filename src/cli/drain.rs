@@ -7,10 +7,10 @@ use clap::{ArgGroup, Args};
 use super::balancing_view::{BalancingArgs, reasons, unless_interrupted, wait_until};
 use super::signals::Signals;
 use super::streaming::run_stream;
-use ottla_admin::balancing::{BalancingReport, BalancingRequest, Obstacle};
+use ottla_admin::balancing::{BalancingReport, BalancingRequest, ReassignmentBlocker};
 use ottla_client::{Destination, KafkaClient};
 use ottla_tools::balancing::words::{id_list, named, subject};
-use ottla_tools::balancing::{self, BalancingError, BalancingRequests, DrainStanding, Leavers};
+use ottla_tools::balancing::{self, BalancingError, BalancingRequests, DepartingNodes, DrainStatus};
 
 /// The flags that require a node ID.
 const REQUEST_FLAGS: [&str; 5] = ["wait", "remove", "cancel", "dry_run", "throttle"];
@@ -73,7 +73,7 @@ impl DrainArgs {
 
     async fn show(&self, client: &KafkaClient) -> Result<(), String> {
         let report = self.plan(client, &[]).await?;
-        match BalancingRequests::of_report(&report).draining.as_slice() {
+        match BalancingRequests::from_report(&report).draining.as_slice() {
             [] => {
                 self.shared.say("No broker is draining");
                 self.shared.print_if_json(&report);
@@ -87,7 +87,7 @@ impl DrainArgs {
     }
 
     async fn cancel(&self, client: &KafkaClient) -> Result<(), String> {
-        let draining = BalancingRequests::of_report(&self.plan(client, &[]).await?).draining;
+        let draining = BalancingRequests::from_report(&self.plan(client, &[]).await?).draining;
         let ended = Vec::from_iter(draining.iter().copied().filter(|id| self.ids.contains(id)));
         if ended.is_empty() {
             let requested = subject(&self.ids);
@@ -102,11 +102,11 @@ impl DrainArgs {
 
     async fn drain(&self, client: &KafkaClient, signals: &Signals) -> Result<ExitCode, String> {
         let plan = self.plan(client, &self.ids).await?;
-        let leavers = self.leavers(client, &plan).await?;
-        let brokers = &leavers.brokers;
-        let obstacles = leavers.lasting_obstacles(&plan);
-        if !leavers.absent.is_empty() {
-            self.shared.say(format!("{} already removed", subject(&leavers.absent)));
+        let departing_brokers = self.departing_brokers(client, &plan).await?;
+        let brokers = &departing_brokers.brokers;
+        let obstacles = departing_brokers.permanent_obstacles(&plan);
+        if !departing_brokers.absent.is_empty() {
+            self.shared.say(format!("{} already removed", subject(&departing_brokers.absent)));
         }
         let waits = (self.wait || self.remove) && !self.shared.dry_run && obstacles.is_empty();
         match brokers.is_empty() {
@@ -115,14 +115,14 @@ impl DrainArgs {
         }
         if self.shared.dry_run {
             super::balancing_view::check_gate(&plan)?;
-            return self.report_dry_run(&leavers, &obstacles).map(|()| ExitCode::SUCCESS);
+            return self.report_dry_run(&departing_brokers, &obstacles).map(|()| ExitCode::SUCCESS);
         }
         if !brokers.is_empty() {
             self.shared.set_throttle(client).await?;
             balancing::start_drain(client, brokers).await?;
         }
         if !obstacles.is_empty() {
-            return Err(stuck(brokers, &obstacles));
+            return Err(blocked_message(brokers, &obstacles));
         }
         if !waits {
             self.shared.say(format!("{} draining. Run `ottla drain` to check progress", subject(brokers)));
@@ -130,7 +130,7 @@ impl DrainArgs {
         }
         let again = if self.remove { "finish the removal" } else { "keep waiting" };
         let goes_on = format!("The drain continues. Rerun this command to {again}, or stop the drain with --cancel.");
-        unless_interrupted(signals, &goes_on, Box::pin(self.finish(client, &leavers, &goes_on))).await
+        unless_interrupted(signals, &goes_on, Box::pin(self.finish(client, &departing_brokers, &goes_on))).await
     }
 
     async fn plan(&self, client: &KafkaClient, drain: &[i32]) -> Result<BalancingReport, BalancingError> {
@@ -139,60 +139,75 @@ impl DrainArgs {
         balancing::report(client, &BalancingRequest { drain, moves_named, ..BalancingRequest::default() }).await
     }
 
-    async fn leavers(&self, client: &KafkaClient, plan: &BalancingReport) -> Result<Leavers, BalancingError> {
+    async fn departing_brokers(
+        &self,
+        client: &KafkaClient,
+        plan: &BalancingReport,
+    ) -> Result<DepartingNodes, BalancingError> {
         match self.remove {
-            true => Leavers::to_remove(&self.ids, plan, &client.describe_quorum(Destination::Any).await?),
-            false => Leavers::to_drain(&self.ids, plan),
+            true => DepartingNodes::to_remove(&self.ids, plan, &client.describe_quorum(Destination::Any).await?),
+            false => DepartingNodes::to_drain(&self.ids, plan),
         }
     }
 
-    fn report_dry_run(&self, leavers: &Leavers, obstacles: &[Obstacle]) -> Result<(), String> {
+    fn report_dry_run(
+        &self,
+        departing_brokers: &DepartingNodes,
+        obstacles: &[ReassignmentBlocker],
+    ) -> Result<(), String> {
         if !obstacles.is_empty() {
             return Err(format!(
                 "The drain cannot complete in the cluster's current state. Nothing was changed.{}",
                 reasons(obstacles)
             ));
         }
-        if !leavers.voters.is_empty() {
+        if !departing_brokers.voters.is_empty() {
             self.shared.say(format!(
                 "Dry run: after the drain, {} would be removed from the quorum",
-                named("voter", &leavers.voters)
+                named("voter", &departing_brokers.voters)
             ));
         }
-        if self.remove && !leavers.brokers.is_empty() {
-            self.shared
-                .say(format!("Dry run: after the drain, {} would be unregistered", named("broker", &leavers.brokers)));
+        if self.remove && !departing_brokers.brokers.is_empty() {
+            self.shared.say(format!(
+                "Dry run: after the drain, {} would be unregistered",
+                named("broker", &departing_brokers.brokers)
+            ));
         }
         self.shared.say("Nothing was changed");
         Ok(())
     }
 
     /// Waits until the brokers are drained, and then removes the nodes if `--remove` was given.
-    async fn finish(&self, client: &KafkaClient, leavers: &Leavers, goes_on: &str) -> Result<(), String> {
-        let brokers = &leavers.brokers;
+    async fn finish(
+        &self,
+        client: &KafkaClient,
+        departing_brokers: &DepartingNodes,
+        goes_on: &str,
+    ) -> Result<(), String> {
+        let brokers = &departing_brokers.brokers;
         let interrupted = |why: String| format!("{why}\n{goes_on}");
         if !brokers.is_empty() {
             self.shared.say(format!("{} draining", subject(brokers)));
-            let is_over = |report: &BalancingReport| leavers.standing(report) != DrainStanding::Moving;
+            let is_over = |report: &BalancingReport| departing_brokers.standing(report) != DrainStatus::Moving;
             let last = wait_until("drain", client, is_over).await.map_err(interrupted)?;
             self.shared.print_if_json(&last);
-            match leavers.standing(&last) {
-                DrainStanding::Stuck(obstacles) => return Err(stuck(brokers, &obstacles)),
-                DrainStanding::Cancelled(ids) => {
+            match departing_brokers.standing(&last) {
+                DrainStatus::Stuck(obstacles) => return Err(blocked_message(brokers, &obstacles)),
+                DrainStatus::Cancelled(ids) => {
                     return Err(format!("The drain of {} was cancelled", named("broker", &ids)));
                 }
-                DrainStanding::Empty | DrainStanding::Moving => self.shared.say(format!("{} empty", subject(brokers))),
+                DrainStatus::Empty | DrainStatus::Moving => self.shared.say(format!("{} empty", subject(brokers))),
             }
         }
         if self.remove {
-            let removed = balancing::remove_nodes(client, leavers, |step| self.shared.say(step)).await;
+            let removed = balancing::remove_nodes(client, departing_brokers, |step| self.shared.say(step)).await;
             removed.map_err(|why| interrupted(why.into()))?;
         }
         Ok(())
     }
 }
 
-fn stuck(brokers: &[i32], obstacles: &[Obstacle]) -> String {
+fn blocked_message(brokers: &[i32], obstacles: &[ReassignmentBlocker]) -> String {
     let reasons = reasons(obstacles);
     let ids = id_list(brokers, " ");
     format!(

@@ -7,14 +7,14 @@ use clap::{ArgGroup, Args, Subcommand};
 use serde::Serialize;
 use serde_json::json;
 
-use super::erase::PRICE_OF_RETIRING;
+use super::erase::RETIRE_KEYS_WARNING;
 use super::grammar::TopicArg;
 use super::jobs::{JobArgs, exit_code};
-use super::output::{confirm, print_json, print_table, warn_of_silent};
+use super::output::{confirm, print_json, print_table, warn_unresponsive};
 use super::streaming::run_stream;
 use super::{print_error, print_line};
-use ottla_admin::Gathered;
-use ottla_admin::jobs::{JobAction, NodeKeys, TierRootKey, TopicEncryption};
+use ottla_admin::BrokerResponses;
+use ottla_admin::jobs::{JobAction, NodeEncryptionStatus, TierRootKey, TopicEncryption};
 use ottla_base::error::ErrorCode;
 use ottla_client::KafkaClient;
 use ottla_tools::receipt::root_keys;
@@ -22,7 +22,7 @@ use ottla_tools::receipt::root_keys;
 const SAME_ROOT: &str = "the root key in use has not changed, so the old key is still needed: do not remove it. On \
     every node, list the new key above the old one in the key source (ottla.encryption.root.key). If the keys \
     come from an environment variable, also restart the nodes and rerun with --restarted";
-const PRICE_OF_DELETED: &str =
+const DELETED_TOPICS_WARNING: &str =
     "The records of deleted topics that were encrypted will become unreadable in all backups.";
 
 /// Show the status of encryption at rest, and rotate or retire (destroy) keys.
@@ -48,14 +48,14 @@ Examples:
   ottla encryption rotate-root                             # switch to a new root key")]
 pub(super) struct EncryptionArgs {
     #[command(subcommand)]
-    verb: Option<EncryptionVerb>,
+    verb: Option<EncryptionSubcommand>,
 
     #[command(flatten)]
     shared: JobArgs,
 }
 
 #[derive(Subcommand)]
-enum EncryptionVerb {
+enum EncryptionSubcommand {
     /// Show each broker's root key fingerprint and the encrypted topics (the default)
     Status,
     /// Generate and print a random root key. Does not connect to a cluster
@@ -95,20 +95,24 @@ impl EncryptionArgs {
     pub(super) fn run(self) -> ExitCode {
         run_stream(async |env| {
             let (action, topic, price) = match &self.verb {
-                None | Some(EncryptionVerb::Status) => return self.status(&self.shared.connect(&env).await?).await,
-                Some(EncryptionVerb::NewRootKey) => {
+                None | Some(EncryptionSubcommand::Status) => {
+                    return self.status(&self.shared.connect(&env).await?).await;
+                }
+                Some(EncryptionSubcommand::NewRootKey) => {
                     print_line(ottla_encryption::new_root_key());
                     return Ok(ExitCode::SUCCESS);
                 }
-                Some(EncryptionVerb::Rotate { topic }) => (JobAction::Rotate, topic.name(), None),
-                Some(EncryptionVerb::RotateRoot { restarted }) => {
+                Some(EncryptionSubcommand::Rotate { topic }) => (JobAction::Rotate, topic.name(), None),
+                Some(EncryptionSubcommand::RotateRoot { restarted }) => {
                     return self.rotate_root(&self.shared.connect(&env).await?, *restarted).await;
                 }
                 Some(
-                    EncryptionVerb::Retire { topic: Some(topic), .. }
-                    | EncryptionVerb::Retire { name: Some(topic), .. },
-                ) => (JobAction::Retire, topic.as_str(), Some(PRICE_OF_RETIRING)),
-                Some(EncryptionVerb::Retire { .. }) => (JobAction::RetireDeleted, "", Some(PRICE_OF_DELETED)),
+                    EncryptionSubcommand::Retire { topic: Some(topic), .. }
+                    | EncryptionSubcommand::Retire { name: Some(topic), .. },
+                ) => (JobAction::Retire, topic.as_str(), Some(RETIRE_KEYS_WARNING)),
+                Some(EncryptionSubcommand::Retire { .. }) => {
+                    (JobAction::RetireDeleted, "", Some(DELETED_TOPICS_WARNING))
+                }
             };
             let client = self.shared.connect(&env).await?;
             let found = if topic.is_empty() { None } else { Some(client.metadata(Some(&[topic])).await?) };
@@ -140,8 +144,8 @@ impl EncryptionArgs {
     }
 
     async fn status(&self, client: &KafkaClient) -> Result<ExitCode, String> {
-        let Gathered { answers: responses, silent } = client.keys().await?;
-        warn_of_silent(&silent);
+        let BrokerResponses { answers: responses, silent } = client.keys().await?;
+        warn_unresponsive(&silent);
         let mut topics = joined(responses.iter().map(|(_, keys)| keys));
         // A broker that stores a topic in plaintext does not report it.
         let described = client.describe_topics(None, false).await?;
@@ -152,7 +156,7 @@ impl EncryptionArgs {
             topic.logs_pending += expected.saturating_sub(topic.logs);
             topic.logs = topic.logs.max(expected);
         }
-        let needed = needed_root_keys(&responses);
+        let needed = required_root_keys(&responses);
         let verdict = needed.iter().find(|it| !it.missing_on.is_empty()).map_or(Ok(ExitCode::SUCCESS), |it| {
             Err(format!(
                 "some nodes lack root key {}, which is needed to read tiered storage. On those nodes, list that key \
@@ -165,13 +169,14 @@ impl EncryptionArgs {
             print_json(&json!({"nodes": nodes, "topics": topics, "needed_root_keys": needed}));
             return verdict;
         }
-        let root = |keys: &NodeKeys| if keys.root.is_empty() { "none".to_owned() } else { keys.root.clone() };
+        let root =
+            |keys: &NodeEncryptionStatus| if keys.root.is_empty() { "none".to_owned() } else { keys.root.clone() };
         print_table(&["NODE", "ROOT KEY"], responses.iter().map(|(node, keys)| vec![node.to_string(), root(keys)]));
         print_line("");
         if !needed.is_empty() {
             print_table(
                 &["REQUIRED ROOT KEY", "NODES", "DATA KEYS IN BUCKET", "RESTORE POINTS", "MISSING ON"],
-                needed.iter().map(NeededRootKey::row),
+                needed.iter().map(RequiredRootKey::row),
             );
             print_line("");
         }
@@ -192,7 +197,7 @@ impl EncryptionArgs {
 
 /// A root key that is needed to decrypt nodes' key rings or objects in the bucket.
 #[derive(Default, Serialize)]
-struct NeededRootKey {
+struct RequiredRootKey {
     #[serde(flatten)]
     tier: TierRootKey,
     /// The nodes whose key ring it wraps.
@@ -201,7 +206,7 @@ struct NeededRootKey {
     missing_on: Vec<i32>,
 }
 
-impl NeededRootKey {
+impl RequiredRootKey {
     fn row(&self) -> Vec<String> {
         let ids = |ids: &[i32]| {
             if ids.is_empty() { "-".into() } else { Vec::from_iter(ids.iter().map(i32::to_string)).join(",") }
@@ -217,8 +222,8 @@ impl NeededRootKey {
     }
 }
 
-fn needed_root_keys(responses: &[(i32, NodeKeys)]) -> Vec<NeededRootKey> {
-    let mut needed: BTreeMap<&str, NeededRootKey> = BTreeMap::new();
+fn required_root_keys(responses: &[(i32, NodeEncryptionStatus)]) -> Vec<RequiredRootKey> {
+    let mut needed: BTreeMap<&str, RequiredRootKey> = BTreeMap::new();
     for (node, keys) in responses {
         if !keys.root.is_empty() {
             let key = needed.entry(&keys.root).or_default();
@@ -227,8 +232,9 @@ fn needed_root_keys(responses: &[(i32, NodeKeys)]) -> Vec<NeededRootKey> {
         }
         for tier in keys.tier_roots.iter().flatten() {
             // An older release does not report which root keys it has loaded.
-            let lacks =
-                |keys: &NodeKeys| !keys.loaded_roots.is_empty() && !keys.loaded_roots.contains(&tier.fingerprint);
+            let lacks = |keys: &NodeEncryptionStatus| {
+                !keys.loaded_roots.is_empty() && !keys.loaded_roots.contains(&tier.fingerprint)
+            };
             let key = needed.entry(&tier.fingerprint).or_default();
             key.tier = tier.clone();
             key.missing_on = responses.iter().filter(|(_, keys)| lacks(keys)).map(|(node, _)| *node).collect();
@@ -238,7 +244,7 @@ fn needed_root_keys(responses: &[(i32, NodeKeys)]) -> Vec<NeededRootKey> {
 }
 
 /// Merges the nodes' reports into one entry per topic, summing the log counts.
-fn joined<'a>(nodes: impl Iterator<Item = &'a NodeKeys>) -> Vec<TopicEncryption> {
+fn joined<'a>(nodes: impl Iterator<Item = &'a NodeEncryptionStatus>) -> Vec<TopicEncryption> {
     let mut topics: BTreeMap<&str, TopicEncryption> = BTreeMap::new();
     for topic in nodes.flat_map(|node| &node.topics) {
         let sum = topics.entry(&topic.name).or_insert(TopicEncryption { logs: 0, logs_pending: 0, ..topic.clone() });

@@ -22,7 +22,7 @@ use ottla_tools::receipt::{Receipt, job_text};
 use ottla_tools::records::{JsonKeys, KeySample, serialized_keys};
 
 /// The warning about the consequences of retiring a topic's encryption keys.
-pub(super) const PRICE_OF_RETIRING: &str = "Retiring a topic's encryption keys re-encrypts the whole topic with \
+pub(super) const RETIRE_KEYS_WARNING: &str = "Retiring a topic's encryption keys re-encrypts the whole topic with \
     a new key and destroys the old keys. All records of this topic in older backups become unreadable. Create a new \
     backup afterwards.";
 
@@ -120,16 +120,16 @@ impl EraseArgs {
     async fn erase(&self, client: &KafkaClient, topic: &str, keys: &[Vec<u8>]) -> Result<Receipt, String> {
         let forms = self.with_serialized(client, topic, keys).await?;
         if !self.retire_keys {
-            return self.shared.give_keys(client, JobAction::Erase, topic, &forms, keys.len()).await;
+            return self.shared.submit_keys(client, JobAction::Erase, topic, &forms, keys.len()).await;
         }
-        print_error(PRICE_OF_RETIRING);
+        print_error(RETIRE_KEYS_WARNING);
         let count = counted(keys.len(), "key");
         let cluster = self.shared.client.cluster_name();
         confirm(
             &format!("Erase the records of {count} from {topic} in {cluster}, and destroy its old encryption keys?"),
             self.shared.yes,
         )?;
-        self.shared.give_keys(client, JobAction::EraseAndRetire, topic, &forms, keys.len()).await
+        self.shared.submit_keys(client, JobAction::EraseAndRetire, topic, &forms, keys.len()).await
     }
 
     /// Waits for an existing job. Its receipt counts each serialized form of a key as a separate key.
@@ -160,7 +160,7 @@ impl EraseArgs {
         if self.hex || is_internal(topic) {
             return Ok(forms);
         }
-        let sample = KeySample::of_both_ends(client, topic, warn).await;
+        let sample = KeySample::sample_both_ends(client, topic, warn).await;
         let may_read = sample.is_some();
         // A keys file may contain keys that are already serialized.
         let sample = sample.filter(|_| !keys.iter().all(|key| key.starts_with(&[0]))).unwrap_or_default();
@@ -210,7 +210,7 @@ impl EraseArgs {
         let file = self.keys_file.as_deref().map(read_text).transpose().map_err(|why| format!("--keys-file {why}"))?;
         let file = file.map(|text| text.replace("\r\n", "\n"));
         let lines = file.iter().flat_map(|text| text.split(['\n', '\r']));
-        let mut flaws = lines.clone().zip(1..).filter_map(|(line, number)| Some((flaw_of(line)?, number)));
+        let mut flaws = lines.clone().zip(1..).filter_map(|(line, number)| Some((stray_characters(line)?, number)));
         if let Some((flaw, number)) = flaws.next().filter(|_| !self.hex) {
             return Err(format!("--keys-file: line {number} has {flaw}, {KEY_AS_WRITTEN}"));
         }
@@ -249,7 +249,7 @@ impl EraseArgs {
 }
 
 /// Describes any characters that an editor or a spreadsheet added to a line and that would keep it from matching a key.
-fn flaw_of(line: &str) -> Option<&'static str> {
+fn stray_characters(line: &str) -> Option<&'static str> {
     let is_quoted = ['"', '\''].into_iter().any(|quote| line.starts_with(quote) && line.ends_with(quote));
     if line.trim() != line || is_quoted {
         Some("surrounding whitespace or quotes")
@@ -272,10 +272,10 @@ mod tests {
     #[test]
     fn lines_that_would_match_nothing_are_refused() {
         for line in [" a", "a\u{a0}", "'a'", "a\tb", "a,", "a;", "\u{feff}a", "a\u{a0}b"] {
-            assert!(flaw_of(line).is_some(), "{line:?}");
+            assert!(stray_characters(line).is_some(), "{line:?}");
         }
         for line in ["", "a b", "a,b", "#1", "{\"id\":1}", "Zoë"] {
-            assert_eq!(flaw_of(line), None, "{line:?}");
+            assert_eq!(stray_characters(line), None, "{line:?}");
         }
     }
 }

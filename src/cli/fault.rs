@@ -14,7 +14,7 @@ use ottla_base::phrases::printable;
 use ottla_dev::FAULTS_PORT;
 use ottla_peer::web::{WebRequest, send_json};
 use ottla_security::web_access::WebAccess;
-use ottla_tools::quantities::parse_span_ms;
+use ottla_tools::quantities::parse_duration_ms;
 
 /// The request timeout. It is longer than `ottla dev` waits for a fault to take effect, so that its error is received.
 const TIMEOUT: Duration = Duration::from_secs(300);
@@ -42,15 +42,15 @@ pub(super) struct FaultArgs {
     json: bool,
 
     #[command(subcommand)]
-    action: FaultVerb,
+    action: FaultSubcommand,
 }
 
 #[derive(Subcommand)]
-enum FaultVerb {
+enum FaultSubcommand {
     /// Fail the next requests to an API with an error, without processing them.
     Error {
         #[command(flatten)]
-        requests: FaultyRequests,
+        requests: RequestFaultArgs,
         /// The Kafka error name, such as NOT_LEADER_OR_FOLLOWER, or its numeric code.
         #[arg(allow_negative_numbers = true)]
         error: String,
@@ -61,13 +61,13 @@ enum FaultVerb {
     /// Process the next requests to an API, but delay the responses.
     Delay {
         #[command(flatten)]
-        requests: FaultyRequests,
+        requests: RequestFaultArgs,
         /// The delay in milliseconds, or with a unit such as 2s. It is measured from the arrival of the request.
         #[arg(value_parser = delay_ms)]
         ms: u32,
     },
     /// Process the next requests to an API, then close the connection without responding.
-    Drop(FaultyRequests),
+    Drop(RequestFaultArgs),
     /// Move a partition's leadership to another replica.
     MoveLeader {
         #[command(flatten)]
@@ -100,7 +100,7 @@ enum FaultVerb {
 }
 
 #[derive(Args)]
-struct FaultyRequests {
+struct RequestFaultArgs {
     /// The Kafka API name, such as Produce, Fetch or OffsetCommit.
     api: String,
     /// How many requests the fault applies to.
@@ -149,30 +149,30 @@ impl FaultArgs {
     }
 }
 
-impl FaultVerb {
+impl FaultSubcommand {
     /// Returns the path under `/faults` and, for a POST request, the body.
     fn request(&self) -> (&'static str, Option<Value>) {
         let (route, body) = match self {
-            FaultVerb::Error { requests, error, topic } => {
+            FaultSubcommand::Error { requests, error, topic } => {
                 ("/error", requests.with(json!({ "error": error, "topic": topic })))
             }
-            FaultVerb::Delay { requests, ms } => ("/delay", requests.with(json!({ "ms": ms }))),
-            FaultVerb::Drop(requests) => ("/drop", requests.with(json!({}))),
-            FaultVerb::MoveLeader { topic, partition, node } => {
+            FaultSubcommand::Delay { requests, ms } => ("/delay", requests.with(json!({ "ms": ms }))),
+            FaultSubcommand::Drop(requests) => ("/drop", requests.with(json!({}))),
+            FaultSubcommand::MoveLeader { topic, partition, node } => {
                 ("/move-leader", json!({ "topic": topic.name(), "partition": partition, "node": node }))
             }
-            FaultVerb::StopNode { node, abrupt } => ("/stop-node", json!({ "node": node, "abrupt": abrupt })),
-            FaultVerb::StartNode { node } => ("/start-node", json!({ "node": node })),
-            FaultVerb::FillDisk { node } => ("/fill-disk", json!({ "node": node })),
-            FaultVerb::FreeDisk { node } => ("/free-disk", json!({ "node": node })),
-            FaultVerb::Clear => ("/clear", json!({})),
-            FaultVerb::List => return ("", None),
+            FaultSubcommand::StopNode { node, abrupt } => ("/stop-node", json!({ "node": node, "abrupt": abrupt })),
+            FaultSubcommand::StartNode { node } => ("/start-node", json!({ "node": node })),
+            FaultSubcommand::FillDisk { node } => ("/fill-disk", json!({ "node": node })),
+            FaultSubcommand::FreeDisk { node } => ("/free-disk", json!({ "node": node })),
+            FaultSubcommand::Clear => ("/clear", json!({})),
+            FaultSubcommand::List => return ("", None),
         };
         (route, Some(body))
     }
 }
 
-impl FaultyRequests {
+impl RequestFaultArgs {
     fn with(&self, mut body: Value) -> Value {
         (body["api"], body["count"]) = (json!(self.api), json!((!self.until_cleared).then_some(self.count)));
         (body["node"], body["client_id"]) = (json!(self.node), json!(self.client_id));
@@ -181,7 +181,7 @@ impl FaultyRequests {
 }
 
 fn delay_ms(text: &str) -> Result<u32, &'static str> {
-    let ms = text.parse().ok().or_else(|| parse_span_ms(text)?.try_into().ok());
+    let ms = text.parse().ok().or_else(|| parse_duration_ms(text)?.try_into().ok());
     ms.ok_or("expected milliseconds, or a duration such as 2s")
 }
 

@@ -8,18 +8,18 @@ use super::client::{ClientArgs, with_schema_stack};
 use super::consume::RecordOutputArgs;
 use super::erase::from_hex;
 use super::print_error;
-use super::proto_choice::ProtoChoiceArgs;
+use super::proto_choice::ProtoSchemaArgs;
 use super::registry_access::RecordRegistryArgs;
 use super::streaming::{record_output, run_stream, warn};
 use ottla_base::env::Env;
 use ottla_base::phrases::counted;
-use ottla_client::{KafkaClient, TopicInterest, Visible};
+use ottla_client::{IsolationLevel, KafkaClient, TopicSubscription};
 use ottla_tools::records::{
-    Consumption, KeyForms, KeyLookup, KeySample, LogPosition, RangePlan, RangeStart, RecordPrinter, RecordView,
+    ConsumeSession, KeyForms, KeyLookup, KeySample, LogPosition, RangePlan, RangeStart, RecordPrinter, RecordView,
     SchemaLoader, StopRequest, serialized_keys,
 };
 
-const ABSENT: u8 = 3;
+const EXIT_NOT_FOUND: u8 = 3;
 
 /// Print the newest record with a given key.
 ///
@@ -67,14 +67,14 @@ pub(super) struct GetArgs {
     all_partitions: bool,
 
     /// Ignore schemas: search for the key exactly as given, and print the record without deserializing it.
-    #[arg(long, conflicts_with_all = ["registry_url", "ProtoChoiceArgs"])]
+    #[arg(long, conflicts_with_all = ["registry_url", "ProtoSchemaArgs"])]
     raw: bool,
 
     #[command(flatten)]
     output: RecordOutputArgs,
 
     #[command(flatten)]
-    proto: ProtoChoiceArgs,
+    proto: ProtoSchemaArgs,
 
     #[command(flatten)]
     registry: RecordRegistryArgs,
@@ -116,20 +116,20 @@ impl GetArgs {
                 _ => "",
             };
             print_error(&format!("The key is not in topic {} (searched {all}).{hint}", self.topic()));
-            return Ok(ExitCode::from(ABSENT));
+            return Ok(ExitCode::from(EXIT_NOT_FOUND));
         };
         if found.is_tombstone {
             print_error(&format!(
                 "The key was deleted by the tombstone at partition {partition}, offset {offset} (searched {all})."
             ));
-            return Ok(ExitCode::from(ABSENT));
+            return Ok(ExitCode::from(EXIT_NOT_FOUND));
         }
         let plan = RangePlan {
-            topics: TopicInterest::Listed([self.topic().to_owned()].into()),
+            topics: TopicSubscription::Listed([self.topic().to_owned()].into()),
             partitions: vec![partition],
             from: RangeStart::At(LogPosition::Offset(offset)),
             until: Some(LogPosition::Offset(offset + 1)),
-            visible: Visible::Committed,
+            visible: IsolationLevel::Committed,
         };
         let mut printer = RecordPrinter::new(self.output.format(), record_output()?, Some(1));
         if let Some(schemas) = schemas {
@@ -137,7 +137,7 @@ impl GetArgs {
             view.decodes = self.output.printed_parts();
             view.proto_decoders = proto_decoders;
         }
-        let mut consumption = Consumption::new(env, printer, None, &StopRequest::default());
+        let mut consumption = ConsumeSession::new(env, printer, None, &StopRequest::default());
         consumption.of_ranges(&client, &plan, warn).await?;
         if consumption.printed() == 0 {
             return Err("the record was compacted or deleted during the search; try again".into());
@@ -161,7 +161,7 @@ impl GetArgs {
         forms.stored.insert(self.key().as_bytes().to_vec());
         let Some(schemas) = schemas else { return Ok(forms) };
         let advised = |why: String| format!("{why}. To search without schemas, use --raw");
-        let sample = KeySample::of_both_ends(client, self.topic(), warn).await.unwrap_or_default();
+        let sample = KeySample::sample_both_ends(client, self.topic(), warn).await.unwrap_or_default();
         let found = self.registry.key_schemas(Ok(schemas.clone()), client, self.topic(), &sample).await;
         let (versions, doubt) = found.map_err(advised)?;
         doubt.iter().for_each(|doubt| warn(doubt));

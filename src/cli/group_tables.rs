@@ -8,7 +8,7 @@ use super::print_line;
 use ottla_admin::delays::ShareProblem;
 use ottla_admin::groups::{GroupLag, GroupOverview, LagTrend, Rebalance};
 use ottla_base::ids::WallMillis;
-use ottla_base::phrases::{counted, printable, time_span};
+use ottla_base::phrases::{counted, format_duration, printable};
 use ottla_base::timestamps::timestamp_text;
 use ottla_tools::groups::{
     GroupFinding, GroupReport, ReportedPartition, ResetPlan, rebalance_details, topic_list, type_name,
@@ -24,12 +24,12 @@ pub(super) fn print_overviews(groups: &[GroupOverview], problems: &BTreeMap<Stri
         row.push(known(group.lag.offsets));
         if has_facts {
             row.extend([
-                known(group.lag.time_ms.map(time_span)),
+                known(group.lag.time_ms.map(format_duration)),
                 diagnosis(&group.lag, problems.get(&group.group)),
                 group.recent_rebalances.to_string(),
             ]);
         }
-        row.push(filled(&topic_list(group)));
+        row.push(or_placeholder(&topic_list(group)));
         row
     };
     print_table(&headings, groups.iter().map(row));
@@ -56,7 +56,7 @@ pub(super) fn print_report(report: &GroupReport, findings: &[GroupFinding], now_
         let rows = report.assignments.iter().map(|member| {
             let instance = known(member.instance_id.as_ref());
             [&member.member_id, &instance, &member.client_id, &member.host, &member.assignment]
-                .map(|it| filled(it))
+                .map(|it| or_placeholder(it))
                 .into()
         });
         print_table(&["MEMBER", "INSTANCE", "CLIENT", "HOST", "ASSIGNMENT"], rows);
@@ -90,17 +90,17 @@ fn print_partitions(report: &GroupReport) {
         let mut row = vec![it.topic.clone(), it.partition.to_string()];
         row.extend([it.committed, it.end, it.lag.offsets].map(known));
         if has_facts {
-            let [behind, deletion] = [it.lag.time_ms, it.lag.deletion_ms].map(|ms| known(ms.map(time_span)));
+            let [behind, deletion] = [it.lag.time_ms, it.lag.deletion_ms].map(|ms| known(ms.map(format_duration)));
             row.extend([behind, trend(&it.lag), deletion]);
         }
-        row.push(known(report.readers_of(it)));
+        row.push(known(report.consumers_of(it)));
         row
     };
     print_table(&headings, report.partitions.iter().map(row));
 }
 
 fn print_rebalance(rebalance: &Rebalance, now_ms: WallMillis) {
-    let age = time_span(now_ms.saturating_sub(rebalance.at_ms) / 1000 * 1000);
+    let age = format_duration(now_ms.saturating_sub(rebalance.at_ms) / 1000 * 1000);
     print_line(format!("  {age} ago: {}", printable(&rebalance.sentence)));
     for detail in rebalance_details(rebalance) {
         print_line(format!("    {}", printable(&detail)));
@@ -117,10 +117,10 @@ fn diagnosis(lag: &GroupLag, problem: Option<&ShareProblem>) -> String {
 }
 
 fn trend(lag: &GroupLag) -> String {
-    filled(lag.trend.name())
+    or_placeholder(lag.trend.name())
 }
 
-fn filled(text: &str) -> String {
+fn or_placeholder(text: &str) -> String {
     known(Some(text).filter(|text| !text.is_empty()))
 }
 

@@ -8,13 +8,13 @@ use serde_json::json;
 
 use super::client::{ClientArgs, run_command};
 use super::group_tables::{print_overviews, print_plan, print_report};
-use super::output::{confirm, print_json, warn_of_silent};
+use super::output::{confirm, print_json, warn_unresponsive};
 use super::{print_error, print_line};
 use ottla_base::phrases::{counted, printable};
 use ottla_client::KafkaClient;
 use ottla_client::diagnostics::{GroupOverviews, share_problems};
 use ottla_tools::groups::{
-    GroupFinding, GroupHealth, GroupReport, IdleGroup, ResetTarget, TopicChoice, apply_reset, delete_group,
+    GroupFinding, GroupHealth, GroupReport, IdleGroup, ResetTarget, TopicSelector, apply_reset, delete_group,
     delete_offsets, finding, overviews_by_admin_api, plan_reset,
 };
 
@@ -92,7 +92,7 @@ struct SeekArgs {
 
     /// A topic, optionally with partitions; can be repeated [default: all partitions with committed offsets]
     #[arg(long, value_name = "TOPIC[:0,1]")]
-    topic: Vec<TopicChoice>,
+    topic: Vec<TopicSelector>,
 
     /// Show the change without applying it.
     #[arg(long, conflicts_with = "yes")]
@@ -143,7 +143,7 @@ impl GroupsArgs {
             }
             found => (found?, true),
         };
-        warn_of_silent(&found.silent);
+        warn_unresponsive(&found.silent);
         let mut problems = BTreeMap::new();
         if has_facts && found.groups.iter().any(|group| group.group_type == "share") {
             problems = share_problems(client, topic).await?;
@@ -167,11 +167,11 @@ impl GroupsArgs {
     }
 
     async fn describe(&self, client: &KafkaClient, group: &str) -> Result<(), String> {
-        let mut report = GroupReport::of(client, group).await?.ok_or_else(|| no_such(group))?;
+        let mut report = GroupReport::of(client, group).await?.ok_or_else(|| group_not_found(group))?;
         report.backlog_keys = report.sample_keys(client).await;
         let mut findings = report.findings(client.env().wall_ms());
         match report.counted_since_ms {
-            Some(_) => findings.extend(holding_transactions(client, &report.topics()).await),
+            Some(_) => findings.extend(blocking_transactions(client, &report.topics()).await),
             None => print_error(NO_DIAGNOSTICS),
         }
         if self.json {
@@ -211,7 +211,7 @@ impl GroupsArgs {
         DeleteGroupArgs { group, yes, .. }: &DeleteGroupArgs,
     ) -> Result<(), String> {
         let idle = IdleGroup::find(client, group).await?;
-        idle.family.ok_or_else(|| no_such(group))?;
+        idle.family.ok_or_else(|| group_not_found(group))?;
         let count = counted(idle.offsets.len(), "partition");
         let cluster = self.client.cluster_name();
         confirm(&format!("Delete group {group} and its offsets for {count} from {cluster}?"), *yes)?;
@@ -225,7 +225,7 @@ impl GroupsArgs {
 
     async fn delete_topics(&self, client: &KafkaClient, delete: &DeleteGroupArgs) -> Result<(), String> {
         let DeleteGroupArgs { group, topic: topics, yes } = delete;
-        let found = client.describe_any_group(group).await?.ok_or_else(|| no_such(group))?.listing;
+        let found = client.describe_any_group(group).await?.ok_or_else(|| group_not_found(group))?.listing;
         let mut names = Vec::from_iter(client.offsets_of_group(&found).await?.into_keys());
         names.retain(|name| topics.contains(&name.topic));
         if let Some(topic) = topics.iter().find(|topic| !names.iter().any(|name| name.topic == **topic)) {
@@ -260,16 +260,16 @@ impl SeekArgs {
 }
 
 /// Returns the open transactions that block consumers of these topics. If they cannot be listed, only prints a warning.
-async fn holding_transactions(client: &KafkaClient, topics: &[&str]) -> Vec<GroupFinding> {
+async fn blocking_transactions(client: &KafkaClient, topics: &[&str]) -> Vec<GroupFinding> {
     let open = client.open_transactions(Some(topics)).await.unwrap_or_else(|error| {
         print_error(&format!("ottla: warning: cannot list open transactions: {}", printable(&String::from(error))));
         Default::default()
     });
-    warn_of_silent(&open.silent);
+    warn_unresponsive(&open.silent);
     let holding = open.transactions.iter().filter(|transaction| transaction.holds_back());
     holding.map(|it| finding(GroupHealth::Troubled, &it.to_string(), &(it.advice() + "."))).collect()
 }
 
-fn no_such(group: &str) -> String {
+fn group_not_found(group: &str) -> String {
     format!("group {group} does not exist; list groups with `ottla groups`")
 }

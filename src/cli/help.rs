@@ -8,7 +8,7 @@ use clap_complete::Shell;
 
 use super::commands::ClientCommand;
 use super::grammar::with_synonyms;
-use super::output::note_write;
+use super::output::record_write;
 
 /// The command groups in `ottla --help`, each with its commands in order. Ungrouped commands are listed last.
 const GROUPS: [(&str, &str); 7] = [
@@ -59,7 +59,7 @@ impl CompletionArgs {
         let mut whole = whole.subcommands(listed(&with_synonyms(ClientCommand::command())).cloned());
         let mut script = Vec::new();
         clap_complete::generate(self.shell, &mut whole, "ottla", &mut script);
-        note_write(std::io::stdout().write_all(&script));
+        record_write(std::io::stdout().write_all(&script));
         ExitCode::SUCCESS
     }
 }

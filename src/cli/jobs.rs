@@ -17,7 +17,7 @@ use super::output::print_json;
 use super::progress::ProgressLine;
 use super::streaming::warn;
 use super::{print_error, print_line};
-use ottla_admin::SilentNode;
+use ottla_admin::UnresponsiveNode;
 use ottla_admin::jobs::{JobAction, JobDetails};
 use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
@@ -25,8 +25,8 @@ use ottla_client::KafkaClient;
 use ottla_tools::receipt::Receipt;
 
 /// The exit code for a job that has not completed everywhere.
-const NOT_REACHED: u8 = 3;
-const POLL_PAUSE: Duration = Duration::from_millis(200);
+const EXIT_INCOMPLETE: u8 = 3;
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long to wait for an unresponsive broker before trying the next one.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a broker may take to learn about a job that another broker has accepted.
@@ -37,7 +37,7 @@ const UNKNOWN_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) struct JobArgs {
     /// How long to wait for the job, such as 90s or 5m. By default, the command waits until the job has finished on the
     /// live brokers and in tiered storage. With this flag, it also waits for offline brokers to return
-    #[arg(long, value_name = "DURATION", value_parser = super::consume::span_or_zero, global = true)]
+    #[arg(long, value_name = "DURATION", value_parser = super::consume::duration_or_zero, global = true)]
     timeout: Option<Duration>,
 
     /// Write the job's receipt (a report of what was done) to this file as JSON. By default, `ottla erase` writes it to
@@ -71,12 +71,12 @@ impl JobArgs {
         topic: &str,
         keys: &[Vec<u8>],
     ) -> Result<Receipt, String> {
-        self.give_keys(client, action, topic, keys, keys.len()).await
+        self.submit_keys(client, action, topic, keys, keys.len()).await
     }
 
     /// Starts a job for `keys`, waits for it, and reports its receipt. The user specified `count` keys, each of which
     /// may appear in `keys` in several serialized forms.
-    pub(super) async fn give_keys(
+    pub(super) async fn submit_keys(
         &self,
         client: &KafkaClient,
         action: JobAction,
@@ -89,7 +89,7 @@ impl JobArgs {
             ErrorCode::ClusterAuthorizationFailed => "missing Alter permission on the cluster".to_owned(),
             _ => error.into(),
         })?;
-        for SilentNode { node, why } in &given.unconfirmed {
+        for UnresponsiveNode { node, why } in &given.unconfirmed {
             warn(&format!("node {node} has not confirmed that it received the new job: {why}"));
         }
         let id = given.id;
@@ -133,7 +133,7 @@ impl JobArgs {
             let response = client.orders(Some(id)).await;
             let is_late = self.timeout.is_some_and(|limit| env.now() - began >= limit);
             match response.map(|mut list| list.orders.pop().map(|job| Receipt::new(list.cluster_id, job))) {
-                Ok(Some(receipt)) if self.is_over(&receipt.order) => return Ok(receipt),
+                Ok(Some(receipt)) if self.is_finished(&receipt.order) => return Ok(receipt),
                 Ok(Some(receipt)) => {
                     let done = receipt.reached.len();
                     let left = receipt.not_reached.len();
@@ -150,11 +150,11 @@ impl JobArgs {
             if let Some(receipt) = known.take_if(|_| is_late) {
                 return Ok(receipt);
             }
-            env.sleep(POLL_PAUSE).await;
+            env.sleep(POLL_INTERVAL).await;
         }
     }
 
-    fn is_over(&self, job: &JobDetails) -> bool {
+    fn is_finished(&self, job: &JobDetails) -> bool {
         let are_away = !job.awaited.is_empty() && job.awaited.iter().all(|(_, is_away)| *is_away);
         job.completed_ms.is_some() || (self.timeout.is_none() && are_away && !job.awaits_tier)
     }
@@ -162,7 +162,7 @@ impl JobArgs {
 
 /// Returns the command's exit code for this receipt.
 pub(super) fn exit_code(receipt: Receipt) -> ExitCode {
-    if receipt.is_complete { ExitCode::SUCCESS } else { ExitCode::from(NOT_REACHED) }
+    if receipt.is_complete { ExitCode::SUCCESS } else { ExitCode::from(EXIT_INCOMPLETE) }
 }
 
 /// Returns the default file name for a receipt. A mirror has the same topic names and job IDs as its source, so the

@@ -162,7 +162,7 @@ impl KafkaAclsArgs {
                 true => format!("delete all ACLs for resource filter `{resource}`"),
                 false => format!("remove ACLs: \n {}\n from resource filter `{resource}`", rule_lines(&rules)),
             };
-            if !self.force && !agrees(&request)? {
+            if !self.force && !prompt_confirm(&request)? {
                 continue;
             }
             let of_rule = |AclRule { principal, host, operation, permission }| AclFilter {
@@ -270,7 +270,7 @@ impl KafkaAclsArgs {
     }
 
     fn name_match(&self, resource_type: ResourceType) -> NameMatch {
-        match self.pattern_word(resource_type).as_str() {
+        match self.pattern_type_name(resource_type).as_str() {
             "ANY" => NameMatch::Any,
             "MATCH" => NameMatch::Applies,
             "PREFIXED" => NameMatch::Exactly(PatternType::Prefixed),
@@ -278,7 +278,7 @@ impl KafkaAclsArgs {
         }
     }
 
-    fn pattern_word(&self, resource_type: ResourceType) -> String {
+    fn pattern_type_name(&self, resource_type: ResourceType) -> String {
         match resource_type {
             ResourceType::Cluster => PatternType::Literal.name().into(),
             _ => self.resource_pattern_type.to_ascii_uppercase(),
@@ -291,11 +291,11 @@ impl KafkaAclsArgs {
     }
 
     fn filter_text(&self, resource_type: ResourceType, name: &str) -> String {
-        resource_text(resource_type, name, &self.pattern_word(resource_type))
+        resource_text(resource_type, name, &self.pattern_type_name(resource_type))
     }
 }
 
-fn agrees(request: &str) -> Result<bool, String> {
+fn prompt_confirm(request: &str) -> Result<bool, String> {
     print_line(format_args!("Are you sure you want to {request}? (y/n)"));
     if !std::io::stdin().is_terminal() {
         return Err("cannot ask for confirmation without a terminal; add --force".into());

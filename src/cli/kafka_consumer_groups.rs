@@ -13,7 +13,7 @@ use std::time::Duration;
 use clap::{ArgGroup, Args};
 
 use super::client::{connect_with, run_command};
-use super::output::note_write;
+use super::output::record_write;
 use super::{print_error, print_line, read_text};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::WallMillis;
@@ -22,7 +22,7 @@ use ottla_base::timestamps::parse_timestamp;
 use ottla_client::{GroupMembership, KafkaClient, PartitionName, RetryPolicy};
 use ottla_tools::groups::plan_file::{read_plans, write_plans};
 use ottla_tools::groups::{
-    GroupChangeError, ResetPlan, ResetTarget, TopicChoice, apply_reset, is_rebalancing, kafka_text, log_ends,
+    GroupChangeError, ResetPlan, ResetTarget, TopicSelector, apply_reset, is_rebalancing, kafka_text, log_ends,
     plan_reset,
 };
 
@@ -76,7 +76,7 @@ pub(super) struct KafkaConsumerGroupsArgs {
     all_groups: bool,
     /// A topic, optionally with partitions; can be repeated.
     #[arg(long, value_name = "TOPIC[:0,1]")]
-    topic: Vec<TopicChoice>,
+    topic: Vec<TopicSelector>,
     /// With --reset-offsets: reset all partitions for which the group has committed offsets.
     #[arg(long)]
     all_topics: bool,
@@ -211,7 +211,7 @@ impl KafkaConsumerGroupsArgs {
                     kafka_text::offsets(group, &committed, &ends, self.verbose)
                 }
             };
-            warn_of_state(group);
+            warn_about_state(group);
             print_text(&text);
         }
         Ok(())
@@ -226,7 +226,7 @@ impl KafkaConsumerGroupsArgs {
                 deleted.push(format!("'{}'", printable(&id)));
                 continue;
             };
-            let why = kafka_text::exception_of_call(&id, &error);
+            let why = kafka_text::request_exception(&id, &error);
             failed.push(format!("* Group '{}' could not be deleted due to: {why}", printable(&id)));
             unexpected = unexpected.or(kafka_text::message(error.code()).is_none().then_some(error));
         }
@@ -268,7 +268,7 @@ impl KafkaConsumerGroupsArgs {
             }
             Err(error) => {
                 print_failure(kafka_text::message(error.code()).ok_or_else(|| error.clone())?);
-                rows.extend(names.into_iter().map(|name| (name, Some(kafka_text::exception_of_call(group, &error)))));
+                rows.extend(names.into_iter().map(|name| (name, Some(kafka_text::request_exception(group, &error)))));
             }
         }
         print_text(&kafka_text::deleted_offsets(rows));
@@ -395,7 +395,7 @@ fn duration_ms(text: &str) -> Result<i64, &'static str> {
     ottla_config::duration_ms(text).ok_or("expected a duration such as PT2H or P1DT30M")
 }
 
-fn warn_of_state(group: &GroupMembership) {
+fn warn_about_state(group: &GroupMembership) {
     let id = printable(&group.listing.id);
     if group.state == "Empty" {
         print_error(&format!("\nConsumer group '{id}' has no active members."));
@@ -410,5 +410,5 @@ fn print_failure(sentence: &str) {
 }
 
 fn print_text(text: &str) {
-    note_write(std::io::stdout().write_all(text.as_bytes()));
+    record_write(std::io::stdout().write_all(text.as_bytes()));
 }

@@ -28,10 +28,10 @@ pub(super) fn translate(command: &Command, words: &[OsString]) -> Option<KafkaAr
     // Kafka's tools have no default address. Ignoring `prod:9092` would send the command to another cluster.
     let is_address = |option: &OsString| option.as_encoded_bytes().starts_with(b"--bootstrap-");
     let is_safe = |found: &KafkaArguments| found.ignored.is_empty() || found.options.iter().any(is_address);
-    of_tool(command, words).filter(is_safe)
+    parse_tool_arguments(command, words).filter(is_safe)
 }
 
-fn of_tool(command: &Command, words: &[OsString]) -> Option<KafkaArguments> {
+fn parse_tool_arguments(command: &Command, words: &[OsString]) -> Option<KafkaArguments> {
     match command.get_name() {
         "cluster-id" => {
             let long = |word: &OsString| match word.to_str() {

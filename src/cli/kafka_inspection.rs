@@ -18,7 +18,7 @@ use ottla_tools::kafka_tools::{PartitionRule, QuorumReport, describe_features, d
 
 /// The names of the special timestamps -1, -2 and so on. The last one requires ListOffsets version 11, which the client
 /// does not support.
-const TIMES: [&str; 6] =
+const OFFSET_SPECS: [&str; 6] =
     ["latest", "earliest", "max-timestamp", "earliest-local", "latest-tiered", "earliest-pending-upload"];
 
 /// Describe the log directories of brokers as JSON, like kafka-log-dirs.sh.
@@ -256,11 +256,13 @@ fn select_brokers(listed: &[&str], live: &[i32]) -> Result<Vec<i32>, String> {
 }
 
 fn parse_time(text: &str) -> Result<i64, String> {
-    let named = TIMES.iter().zip(1..).find(|(name, _)| **name == text).map(|(_, position): (_, i64)| -position);
+    let named = OFFSET_SPECS.iter().zip(1..).find(|(name, _)| **name == text).map(|(_, position): (_, i64)| -position);
     match named.or_else(|| text.parse().ok()) {
         Some(-6) => Err(requires_java(&format!("--time {text}"))),
         Some(time) => Ok(time),
-        None => Err(format!("Malformed time argument {text}. Use a timestamp, or one of {}", TIMES[..5].join(", "))),
+        None => {
+            Err(format!("Malformed time argument {text}. Use a timestamp, or one of {}", OFFSET_SPECS[..5].join(", ")))
+        }
     }
 }
 

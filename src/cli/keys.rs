@@ -79,7 +79,7 @@ impl KeysArgs {
         let framed: Vec<_> =
             binary.iter().filter_map(|(at, key)| Some((*at, Framed::parse(key, None).ok()?))).collect();
         let mut decoded = BTreeMap::new();
-        if !framed.iter().any(|(_, key)| key.is_deliberate()) {
+        if !framed.iter().any(|(_, key)| key.is_unambiguous()) {
             return decoded;
         }
         let Ok(schemas) = self.registry.schemas(&self.client, client).await else { return decoded };

@@ -88,7 +88,7 @@ pub(super) fn start() -> (ReloadableFilter, impl Fn()) {
     // The log queue's thread never exits, so it must not belong to the broker's `Env`. The descriptor is duplicated
     // because a blocked write to `Stdout` would hold a lock that is needed at process exit.
     let output = io::stdout().as_fd().try_clone_to_owned().map(File::from);
-    let queue = output.and_then(|output| LogQueue::start(&Env::real(), output)).ok().inspect(LogQueue::use_for_process);
+    let queue = output.and_then(|output| LogQueue::start(&Env::real(), output)).ok().inspect(LogQueue::install_global);
     let print_panic = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         record_panic(panic.location().map(ToString::to_string).unwrap_or_default());

@@ -22,8 +22,8 @@ use ottla_client::KafkaClient;
 use ottla_client::migration::MigrationScope;
 use ottla_security::aws_iam::IamMechanism;
 use ottla_tools::balancing::parse_rate;
-use ottla_tools::migrate::compare::{self, ComparisonPlan, ComparisonProgress, MoveMoment};
-use ottla_tools::migrate::{MovedTopics, WholeNamePattern, check};
+use ottla_tools::migrate::compare::{self, ComparisonPlan, ComparisonProgress, MigrationStage};
+use ottla_tools::migrate::{MigrationTopicFilter, WholeNamePattern, check};
 
 /// Check a Kafka cluster before a migration, and compare two clusters afterwards.
 ///
@@ -148,7 +148,7 @@ struct CompareArgs {
 
 /// A report, together with the verdict that determines the exit code.
 #[derive(Serialize)]
-struct JudgedReport<T> {
+struct EvaluatedReport<T> {
     ok: bool,
     #[serde(flatten)]
     report: T,
@@ -163,7 +163,7 @@ impl MigrateArgs {
     }
 
     async fn act(&self, env: &Env) -> Result<ExitCode, String> {
-        let topics = |scope: &MigrationScope| MovedTopics {
+        let topics = |scope: &MigrationScope| MigrationTopicFilter {
             include: self.topics.clone(),
             exclude: self.exclude.clone(),
             mirrored: scope.topics.clone(),
@@ -185,7 +185,7 @@ impl MigrateArgs {
                 let target = if has_target { Some(self.target(env, to.as_deref(), profile).await?) } else { None };
                 let mut report = check::run(&source, target.as_ref(), &topics(&scope), &scope, *rate).await?;
                 if uses_iam {
-                    check::note_iam(&mut report);
+                    check::report_iam_auth(&mut report);
                 }
                 Ok(self.print(!report.is_blocked(), report))
             }
@@ -222,7 +222,7 @@ impl MigrateArgs {
 
     fn print(&self, ok: bool, report: impl Serialize + Display) -> ExitCode {
         match self.json {
-            true => print_json(&JudgedReport { ok, report }),
+            true => print_json(&EvaluatedReport { ok, report }),
             false => print_line(report),
         }
         ExitCode::from(u8::from(!ok))
@@ -230,16 +230,16 @@ impl MigrateArgs {
 }
 
 impl CompareArgs {
-    fn plan(&self, topics: MovedTopics, scope: MigrationScope) -> ComparisonPlan {
+    fn plan(&self, topics: MigrationTopicFilter, scope: MigrationScope) -> ComparisonPlan {
         let moment = match (self.while_mirroring, self.after_stop) {
-            (true, _) => MoveMoment::WhileMirroring,
-            (_, true) => MoveMoment::AfterStop,
-            _ => MoveMoment::AtRest,
+            (true, _) => MigrationStage::WhileMirroring,
+            (_, true) => MigrationStage::AfterStop,
+            _ => MigrationStage::AtRest,
         };
         let groups = (!self.no_groups).then(|| self.groups.clone());
         let is_of_all = topics.include.is_empty() && self.groups.is_empty() && !self.no_groups;
         let has_acls = is_of_all && !self.no_acls && !self.after_stop;
-        ComparisonPlan { topics, groups, scope, has_acls, moment, named_max: self.max_differences.into() }
+        ComparisonPlan { topics, groups, scope, has_acls, moment, listed_max: self.max_differences.into() }
     }
 }
 

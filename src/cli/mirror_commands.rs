@@ -15,12 +15,12 @@ use super::output::print_json;
 use super::progress::ProgressLine;
 use super::signals::Signals;
 use super::{print_error, print_line};
-use ottla_admin::mirror_findings::MirrorTrouble;
+use ottla_admin::mirror_findings::MirrorProblemKind;
 use ottla_admin::mirrors::{MirrorAction, MirrorDetails, MirrorSource, MirrorState};
-use ottla_base::phrases::{counted, printable, time_span};
+use ottla_base::phrases::{counted, format_duration, printable};
 use ottla_client::KafkaClient;
 use ottla_metadata::state_table::RecoveryPath;
-use ottla_tools::mirrors::{self, MirrorStop, MirrorTopicChoice, words};
+use ottla_tools::mirrors::{self, MirrorCutover, MirrorTopicFilter, words};
 
 const GOES_ON: &str = "The cutover continues in the background. Rerun this command to keep waiting. To cancel the \
     cutover and go back to mirroring, use --resume.";
@@ -33,7 +33,7 @@ const IS_FINAL: &str = "Mirroring of these topics ended with a cutover, which ca
 pub(super) struct MirrorInvocation<'a> {
     pub client: &'a KafkaClient,
     pub name: &'a str,
-    pub choice: &'a MirrorTopicChoice,
+    pub choice: &'a MirrorTopicFilter,
     pub json: bool,
     pub began: Instant,
 }
@@ -91,7 +91,7 @@ impl MirrorInvocation<'_> {
 
     pub(super) async fn recover(&self) -> Result<(), String> {
         let mirror = self.find().await?;
-        self.report_findings(&mirror, MirrorTrouble::Failed);
+        self.report_findings(&mirror, MirrorProblemKind::Failed);
         match mirrors::recover(self.client, &mirror).await?.as_slice() {
             [] => self.done("Nothing to recover: the mirror has no failed partitions", &[]),
             topics => {
@@ -114,7 +114,7 @@ impl MirrorInvocation<'_> {
         };
         mirrors::delete(self.client, self.name).await?;
         // Report the records that the source received after the cutover, because nothing tracks them from now on.
-        self.report_findings(mirror, MirrorTrouble::Late);
+        self.report_findings(mirror, MirrorProblemKind::Late);
         self.done(
             format!(
                 "Deleted mirror {}. The topics are kept. Ottla no longer checks the source cluster for new records",
@@ -126,14 +126,14 @@ impl MirrorInvocation<'_> {
 
     pub(super) async fn stop(&self, force: bool, timeout: Duration, signals: &Signals) -> Result<ExitCode, String> {
         let before = self.find().await?;
-        let is_of_everything = self.choice.is_everything();
+        let covers_all_topics = self.choice.selects_all();
         let is_stopped = before.topics.iter().all(|topic| topic.state == MirrorState::Stopped);
-        if is_stopped && (before.started.is_empty() || !is_of_everything) {
+        if is_stopped && (before.started.is_empty() || !covers_all_topics) {
             if before.topics.is_empty() {
                 return Err(NO_TOPICS.into());
             }
-            self.report_findings(&before, MirrorTrouble::LeftBehind);
-            if self.report_findings(&before, MirrorTrouble::Late) > 0 {
+            self.report_findings(&before, MirrorProblemKind::LeftBehind);
+            if self.report_findings(&before, MirrorProblemKind::Late) > 0 {
                 return Err(
                     "The cutover is already complete, but the source has received new records since then".into()
                 );
@@ -150,12 +150,12 @@ impl MirrorInvocation<'_> {
         let topics = topics.into_iter().chain(unstopped(&before)).collect();
         let earlier = before.topics.iter().filter(|topic| topic.state == MirrorState::Stopped);
         let earlier = earlier.map(|topic| topic.name.clone()).collect();
-        let stop = MirrorStop { mirror: self.name, topics, earlier, is_of_everything };
+        let stop = MirrorCutover { mirror: self.name, topics, earlier, covers_all_topics };
         unless_interrupted(signals, GOES_ON, Box::pin(self.finish(&stop, force, timeout))).await
     }
 
     /// Waits for a cutover to finish, and reports the outcome.
-    async fn finish(&self, stop: &MirrorStop<'_>, force: bool, timeout: Duration) -> Result<(), String> {
+    async fn finish(&self, stop: &MirrorCutover<'_>, force: bool, timeout: Duration) -> Result<(), String> {
         let env = self.client.env();
         let mut line = ProgressLine::new("stop", env.now());
         let mut reason = None;
@@ -171,7 +171,7 @@ impl MirrorInvocation<'_> {
         drop(line);
         let Some(mut mirror) = ended.transpose()? else {
             let reason = reason.map(|reason| format!(" Still waiting: {reason}.")).unwrap_or_default();
-            let waited = time_span(timeout.as_millis() as i64);
+            let waited = format_duration(timeout.as_millis() as i64);
             return Err(format!("The cutover did not complete within {waited}.{reason}\n{GOES_ON}"));
         };
         let notices = mirror
@@ -199,10 +199,10 @@ impl MirrorInvocation<'_> {
         }
         let count = counted(stopped.len(), "topic");
         let how = if force { "by force" } else { "with all records copied" };
-        self.say_losses(RecoveryPath::Cutover);
+        self.print_losses(RecoveryPath::Cutover);
         let sentence = format!(
             "Cutover complete: {count} STOPPED {how} (took {}). Clients can now produce to this cluster",
-            time_span(self.took_ms())
+            format_duration(self.elapsed_ms())
         );
         self.done(sentence, &Vec::from_iter(stopped))
     }
@@ -219,7 +219,7 @@ impl MirrorInvocation<'_> {
                 counted(stopped, "topic")
             )),
         }
-        self.report_findings(&before, MirrorTrouble::Failed);
+        self.report_findings(&before, MirrorProblemKind::Failed);
         self.done(format!("{} {}", counted(topics.len(), "topic"), state.word()), &topics)
     }
 
@@ -232,7 +232,7 @@ impl MirrorInvocation<'_> {
     }
 
     /// Prints the findings of one kind, and returns their number.
-    pub(super) fn report_findings(&self, mirror: &MirrorDetails, trouble: MirrorTrouble) -> usize {
+    pub(super) fn report_findings(&self, mirror: &MirrorDetails, trouble: MirrorProblemKind) -> usize {
         let findings = Vec::from_iter(mirror.findings().into_iter().filter(|finding| finding.trouble == trouble));
         findings.iter().for_each(|finding| self.say(finding.to_string()));
         findings.len()
@@ -241,7 +241,7 @@ impl MirrorInvocation<'_> {
     fn done(&self, sentence: impl AsRef<str>, topics: &[String]) -> Result<(), String> {
         self.say(sentence);
         if self.json {
-            print_json(&json!({ "mirror": self.name, "topics": topics, "took_ms": self.took_ms() }));
+            print_json(&json!({ "mirror": self.name, "topics": topics, "took_ms": self.elapsed_ms() }));
         }
         Ok(())
     }
@@ -252,11 +252,11 @@ impl MirrorInvocation<'_> {
         if self.json { print_error(&line) } else { print_line(line) }
     }
 
-    pub(super) fn say_losses(&self, path: RecoveryPath) {
+    pub(super) fn print_losses(&self, path: RecoveryPath) {
         path.losses().iter().for_each(|losses| self.say(losses.trim_end_matches('.')));
     }
 
-    fn took_ms(&self) -> i64 {
+    fn elapsed_ms(&self) -> i64 {
         (self.client.env().now() - self.began).as_millis() as i64
     }
 }

@@ -10,9 +10,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::mirror_commands::MirrorInvocation;
-use ottla_admin::mirror_findings::MirrorTrouble;
+use ottla_admin::mirror_findings::MirrorProblemKind;
 use ottla_admin::mirrors::MirrorAction;
-use ottla_base::phrases::{counted, time_span};
+use ottla_base::phrases::{counted, format_duration};
 use ottla_metadata::state_table::RecoveryPath;
 use ottla_tools::mirrors::{DivergedOffsets, await_diverged, await_truncated, save_diverged, words};
 
@@ -28,7 +28,7 @@ impl MirrorInvocation<'_> {
         let late = |reason: &str| {
             format!(
                 "The failback did not complete within {}: {reason}.\n{GOES_ON}.",
-                time_span(timeout.as_millis() as i64)
+                format_duration(timeout.as_millis() as i64)
             )
         };
         let diverged = env.timeout(timeout, Box::pin(await_diverged(self.client, chosen, &mut reason))).await;
@@ -39,14 +39,14 @@ impl MirrorInvocation<'_> {
         dropped.map_err(|why| format!("{}.\n{GOES_ON}.", why.trim_end_matches('.')))?;
         let truncated = env.timeout(timeout, Box::pin(await_truncated(self.client, chosen, &mut reason))).await;
         truncated.ok_or_else(|| late(&reason))??;
-        self.say_losses(RecoveryPath::Failback);
+        self.print_losses(RecoveryPath::Failback);
         let mirror = self.find().await?;
         let notices = mirror.sync.iter().flat_map(|sync| &sync.notices).filter(|it| it.area == "erasures");
         notices.for_each(|notice| self.say(words::notice(notice)));
         Box::pin(self.report_start(&topics, timeout)).await?;
         let mirror = self.find().await?;
         words::unresolved(&mirror).for_each(|difference| self.say(difference));
-        match self.report_findings(&mirror, MirrorTrouble::Failed) {
+        match self.report_findings(&mirror, MirrorProblemKind::Failed) {
             0 => Ok(()),
             failed => Err(format!("{} cannot be copied", counted(failed, "partition"))),
         }

@@ -1,13 +1,13 @@
 //! `ottla cluster-mirrors --list` and `--describe`: prints mirrors as tables and text, or as JSON.
 
-use super::output::{print_json, print_table, warn_of_silent};
+use super::output::{print_json, print_table, warn_unresponsive};
 use super::print_line;
-use ottla_admin::mirror_findings::MirrorTrouble;
+use ottla_admin::mirror_findings::MirrorProblemKind;
 use ottla_admin::mirrors::{MirrorDetails, MirroredTopicStatus};
 use ottla_base::phrases::{counted, printable};
 use ottla_client::KafkaClient;
-use ottla_client::diagnostics::{ClusterMirrors, MirrorFigures};
-use ottla_tools::mirrors::{self, MirrorTopicChoice, words};
+use ottla_client::diagnostics::{ClusterMirrors, MirrorProgressStats};
+use ottla_tools::mirrors::{self, MirrorTopicFilter, words};
 
 const NO_MIRROR: &str = "No mirrors found. To create one, see `ottla cluster-mirrors --help`.";
 
@@ -15,7 +15,7 @@ const NO_MIRROR: &str = "No mirrors found. To create one, see `ottla cluster-mir
 pub(super) struct MirrorSelection<'a> {
     /// The mirror's name, or `None` for all mirrors.
     pub name: Option<&'a str>,
-    pub choice: &'a MirrorTopicChoice,
+    pub choice: &'a MirrorTopicFilter,
 }
 
 /// Selects the rows that `--describe` prints.
@@ -66,12 +66,12 @@ pub(super) async fn describe(
     let troubles = Vec::from_iter(all.mirrors.iter().flat_map(MirrorDetails::findings).map(|finding| finding.trouble));
     let alarms = [
         (
-            MirrorTrouble::Late,
+            MirrorProblemKind::Late,
             "The source received records after the cutover",
             "Stop the producers that still write to the source",
         ),
         (
-            MirrorTrouble::Failed,
+            MirrorProblemKind::Failed,
             "Mirroring has failed",
             "For causes and fixes, run `ottla cluster-mirrors --describe --failed`",
         ),
@@ -86,7 +86,7 @@ pub(super) async fn describe(
 
 async fn look(client: &KafkaClient, selection: MirrorSelection<'_>) -> Result<ClusterMirrors, String> {
     let mut all = mirrors::look(client).await?;
-    warn_of_silent(&all.silent);
+    warn_unresponsive(&all.silent);
     if let Some(name) = selection.name {
         all.mirrors = vec![mirrors::find(all.mirrors, name, selection.choice)?];
     }
@@ -118,14 +118,17 @@ fn print_mirror(mirror: &MirrorDetails, detail: MirrorDetail) {
 
 /// Returns the topic's row, followed by the rows of its partitions.
 fn rows(topic: &MirroredTopicStatus, detail: MirrorDetail) -> Vec<Vec<String>> {
-    let row = |partition: String, figures: MirrorFigures| {
+    let row = |partition: String, figures: MirrorProgressStats| {
         let state = format!("{}{}", figures.state.word(), if topic.is_forced { " (forced)" } else { "" });
         Vec::from_iter([topic.name.clone(), partition, state].into_iter().chain(words::cells(&figures)))
     };
-    let whole = MirrorFigures::of_topics([topic]).filter(|_| detail != MirrorDetail::Failed);
+    let whole = MirrorProgressStats::of_topics([topic]).filter(|_| detail != MirrorDetail::Failed);
     let whole = whole.map(|figures| row(format!("all {}", topic.partitions.len()), figures));
     let shown = topic.partitions.iter().filter(|it| detail != MirrorDetail::Topics || topic.finding(it).is_some());
-    whole.into_iter().chain(shown.map(|it| row(it.partition.to_string(), MirrorFigures::of_partition(it)))).collect()
+    whole
+        .into_iter()
+        .chain(shown.map(|it| row(it.partition.to_string(), MirrorProgressStats::of_partition(it))))
+        .collect()
 }
 
 fn print_list(heading: &str, sentences: Vec<String>) {

@@ -98,7 +98,7 @@ mod users;
 mod verify;
 
 use ottla_base::env;
-use ottla_config::{Config, Loaded, Machine, Sources};
+use ottla_config::{Config, ExternalReaders, LoadedConfig, Sources};
 use ottla_peer::kubernetes;
 use ottla_server::check_security;
 use signals::Signals;
@@ -110,8 +110,8 @@ const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("OTTLA_COMMI
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The functions that read the files and Kubernetes objects that settings refer to.
-const MACHINE: Machine =
-    Machine { read_text: Some(read_text), is_file: Path::is_file, read_kubernetes: Some(kubernetes::read) };
+const MACHINE: ExternalReaders =
+    ExternalReaders { read_text: Some(read_text), is_file: Path::is_file, read_kubernetes: Some(kubernetes::read) };
 
 /// A durable, drop-in Apache Kafka broker.
 ///
@@ -200,7 +200,8 @@ fn run_with_broker_flags(words: &[OsString]) -> ExitCode {
     if let Some(name) = name.filter(|name| !Command::has_subcommand(name)) {
         return refuse(&format!("{name} does not accept the broker's flags --config, --override and --data-dir"), 2);
     }
-    let cli = match matches.inspect(unused_flags::warn_of_unused).and_then(|matches| Cli::from_arg_matches(&matches)) {
+    let cli = match matches.inspect(unused_flags::warn_unused_flags).and_then(|matches| Cli::from_arg_matches(&matches))
+    {
         Ok(cli) => cli,
         Err(wrong) => return explain(&wrong, words.iter().any(|word| word == "storage")),
     };
@@ -212,8 +213,8 @@ fn run_with_broker_flags(words: &[OsString]) -> ExitCode {
             Err(refusal) => refuse(&refusal, 2),
         };
     }
-    unused_flags::settle_broker_flags(&cli);
-    let signals = Signals::end_the_process(is_broker);
+    unused_flags::resolve_broker_flags(&cli);
+    let signals = Signals::exit_on_signal(is_broker);
     let load = || {
         Ok(Config::load_on(sources(&cli, cli.data_dir.as_deref(), environment())?, MACHINE)
             .map_err(|e| e.to_string())?
@@ -230,7 +231,7 @@ fn run_with_broker_flags(words: &[OsString]) -> ExitCode {
         Some(Command::Redrive(redrive)) => return redrive.run(),
         Some(Command::Schemas(schemas)) => return schemas.run(),
         Some(Command::Completion(completion)) => return completion.run(Cli::command()),
-        Some(Command::Storage(storage)) if !storage.needs_settings() => return storage.run_alone(),
+        Some(Command::Storage(storage)) if !storage.needs_settings() => return storage.run_standalone(),
         Some(Command::Start { .. } | Command::Dev(_) | Command::Config) | None => {}
         Some(Command::Backup(_) | Command::Recover(_) | Command::Storage(_)) => {}
         Some(Command::Import(_) | Command::Export(_) | Command::RestoreCluster(_)) => {}
@@ -264,7 +265,7 @@ fn run_with_broker_flags(words: &[OsString]) -> ExitCode {
 /// Prints the help, the version or a usage error, and returns the exit code. Scripts that call Kafka's tools expect
 /// exit code 1 for a usage error.
 fn explain(wrong: &clap::Error, is_kafkas: bool) -> ExitCode {
-    output::note_write(wrong.print());
+    output::record_write(wrong.print());
     match wrong.exit_code() {
         0 => ExitCode::SUCCESS,
         _ if is_kafkas => ExitCode::from(1),
@@ -310,9 +311,9 @@ fn environment() -> Vec<(String, String)> {
 }
 
 /// Fills in this machine's host name in the advertised listeners that need it.
-fn with_host_name(Loaded { config, mut warnings }: Loaded) -> Loaded {
+fn with_host_name(LoadedConfig { config, mut warnings }: LoadedConfig) -> LoadedConfig {
     if !config.needs_host_name() {
-        return Loaded { config, warnings };
+        return LoadedConfig { config, warnings };
     }
     let config = match env::canonical_host_name() {
         Ok(name) => config.with_host_name(&name),
@@ -324,7 +325,7 @@ fn with_host_name(Loaded { config, mut warnings }: Loaded) -> Loaded {
             config
         }
     };
-    Loaded { config, warnings }
+    LoadedConfig { config, warnings }
 }
 
 fn refuse(reason: &str, code: u8) -> ExitCode {
@@ -339,7 +340,7 @@ fn print_error(line: &str) {
 
 /// Prints one line of the command's output on standard output.
 fn print_line(line: impl Display) {
-    output::note_write(writeln!(std::io::stdout(), "{line}"));
+    output::record_write(writeln!(std::io::stdout(), "{line}"));
 }
 
 fn print_document(document: &str) -> ExitCode {
@@ -365,7 +366,7 @@ fn print_file(path: &Path) -> ExitCode {
     }
 }
 
-fn print_config(loaded: &Loaded, of_security: &[String]) -> ExitCode {
+fn print_config(loaded: &LoadedConfig, of_security: &[String]) -> ExitCode {
     for setting in loaded.config.describe_broker() {
         let value = if setting.sensitive { "(hidden)" } else { setting.value.as_deref().unwrap_or("null") };
         let origin = match setting.source {

@@ -11,8 +11,8 @@ use serde::Serialize;
 
 use super::streaming::warn;
 use super::{print_error, print_line, refuse};
-use ottla_admin::SilentNode;
-use ottla_base::phrases::{counted, is_deceptive, printable};
+use ottla_admin::UnresponsiveNode;
+use ottla_base::phrases::{counted, is_unsafe_char, printable};
 use ottla_client::{KafkaClient, take_denial};
 use ottla_tools::change_warnings::{ChangeWarning, PlannedChange, WarningKind, change_warnings};
 
@@ -31,18 +31,18 @@ pub(super) fn print_table(headings: &[&str], rows: impl IntoIterator<Item = Vec<
     let cells = |row: Vec<String>| row.iter().map(|cell| printable(cell).into_owned()).collect();
     let rows: Vec<Vec<String>> = std::iter::once(headings).chain(rows).map(cells).collect();
     let mut out = BufWriter::new(io::stdout().lock());
-    note_write(aligned(&rows).try_for_each(|line| writeln!(out, "{line}")).and_then(|()| out.flush()));
+    record_write(aligned(&rows).try_for_each(|line| writeln!(out, "{line}")).and_then(|()| out.flush()));
 }
 
 /// Prints a value as one line of JSON.
 pub(super) fn print_json(value: &impl Serialize) {
     let json = match serde_json::to_string(value) {
         Ok(json) => json,
-        Err(failure) => return note_write(Err(failure.into())),
+        Err(failure) => return record_write(Err(failure.into())),
     };
     let mut line = String::with_capacity(json.len());
     for c in json.chars() {
-        match is_deceptive(c) {
+        match is_unsafe_char(c) {
             true => line.push_str(&format!("\\u{:04x}", u32::from(c))),
             false => line.push(c),
         }
@@ -51,8 +51,8 @@ pub(super) fn print_json(value: &impl Serialize) {
 }
 
 /// Warns on standard error about the nodes that did not respond, and are therefore missing from the output.
-pub(super) fn warn_of_silent(silent: &[SilentNode]) {
-    for SilentNode { node, why } in silent {
+pub(super) fn warn_unresponsive(silent: &[UnresponsiveNode]) {
+    for UnresponsiveNode { node, why } in silent {
         print_error(&format!("ottla: warning: no diagnostics from node {node}: {}", printable(why)));
     }
 }
@@ -110,7 +110,7 @@ pub(super) fn confirm(request: &str, yes: bool) -> Result<(), String> {
 }
 
 /// Records the result of a write to standard output. A broken pipe, as with `| head`, is not a failure.
-pub(super) fn note_write(outcome: io::Result<()>) {
+pub(super) fn record_write(outcome: io::Result<()>) {
     if let Some(failure) = outcome.err().filter(|failure| failure.kind() != ErrorKind::BrokenPipe) {
         FAILED_WRITE.get_or_init(|| failure);
     }
@@ -119,7 +119,7 @@ pub(super) fn note_write(outcome: io::Result<()>) {
 /// Returns the process's exit code: that of the command, unless the command succeeded but its output could not be
 /// written.
 pub(super) fn settle(code: ExitCode) -> ExitCode {
-    note_write(io::stdout().flush());
+    record_write(io::stdout().flush());
     let Some(failure) = FAILED_WRITE.get() else { return code };
     let failed = refuse(&format!("cannot write the output: {failure}"), 1);
     if code == ExitCode::SUCCESS { failed } else { code }

@@ -12,7 +12,7 @@ const INPUT_BYTES_MAX: u64 = 64 << 10;
 /// Reads a single-line password from `file`, or else from standard input. Error messages never contain the password.
 pub(super) fn read_password(file: Option<&Path>) -> Result<String, String> {
     if let Some(file) = file {
-        return only_line(&read_text(file).map_err(|why| format!("--password-file {why}"))?);
+        return single_line(&read_text(file).map_err(|why| format!("--password-file {why}"))?);
     }
     if io::stdin().is_terminal() {
         return prompt_twice();
@@ -22,7 +22,7 @@ pub(super) fn read_password(file: Option<&Path>) -> Result<String, String> {
     if bytes.len() as u64 == INPUT_BYTES_MAX {
         return Err("the password on standard input is too long".into());
     }
-    only_line(&ottla_config::decode(&bytes).map_err(|why| format!("standard input: {why}"))?)
+    single_line(&ottla_config::decode(&bytes).map_err(|why| format!("standard input: {why}"))?)
 }
 
 fn prompt_twice() -> Result<String, String> {
@@ -30,7 +30,7 @@ fn prompt_twice() -> Result<String, String> {
         let mut line = String::new();
         write!(io::stderr(), "{prompt}: ").and_then(|()| io::stdin().read_line(&mut line)).map_err(unreadable)?;
         writeln!(io::stderr()).map_err(unreadable)?;
-        only_line(&line)
+        single_line(&line)
     };
     set_terminal("-echo")?;
     let typed = read("Password").and_then(|first| Ok((first, read("Confirm password")?)));
@@ -46,7 +46,7 @@ fn set_terminal(mode: &str) -> Result<(), String> {
     }
 }
 
-fn only_line(text: &str) -> Result<String, String> {
+fn single_line(text: &str) -> Result<String, String> {
     let line = text.trim_end_matches(['\r', '\n']);
     match line.contains(['\r', '\n']) {
         true => Err("the password must be a single line".into()),

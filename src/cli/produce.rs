@@ -14,7 +14,7 @@ use super::print_error;
 use super::registry_access::RecordRegistryArgs;
 use super::signals::Signals;
 use super::stalls::{INTERRUPTIBLE, watching_stalls};
-use super::streaming::{CODECS, codec_named, complain, run_stream, separator, until_signal, warn};
+use super::streaming::{CODECS, codec_named, report_error, run_stream, separator, until_signal, warn};
 use ottla_base::env::Env;
 use ottla_base::phrases::counted;
 use ottla_client::diagnostics::delay_overview;
@@ -22,9 +22,9 @@ use ottla_client::{ConfigResource, KafkaClient};
 use ottla_config::queues::DELAY_TARGET;
 use ottla_records::Header;
 use ottla_schemas::JsonStyle;
-use ottla_tools::quantities::parse_span_ms;
+use ottla_tools::quantities::parse_duration_ms;
 use ottla_tools::records::{
-    InputChecks, KeyOrValue, LineFormat, LineHandling, LineMeaning, LineRules, PartSchema, Partitioner, RecordEncoder,
+    InputChecks, KeyOrValue, LineContent, LineFormat, LinePipeline, LineRules, PartSchema, Partitioner, RecordEncoder,
     StopRequest, TopicProducer, produce_lines,
 };
 
@@ -175,7 +175,7 @@ impl ProduceArgs {
         if is_new {
             warn(&format!("topic {} did not exist and was created", self.topic.name()));
         }
-        producer.place_keys_by(self.partitioner()?);
+        producer.set_partitioner(self.partitioner()?);
         if let Some(partition) = self.partition.filter(|partition| *partition >= producer.partitions()) {
             let has = counted(producer.partitions(), "partition");
             return Err(format!("--partition {partition}: topic {} has {has}, numbered from 0", self.topic.name()));
@@ -186,7 +186,7 @@ impl ProduceArgs {
         let stop = StopRequest::default();
         let produced = watching_stalls(&client, &stop, produce_lines(env, &mut producer, handling, input, &stop));
         if let (Err(why), signal) = until_signal(env, signals, &stop, produced).await {
-            let failed = complain(&why);
+            let failed = report_error(&why);
             return Ok(signal.unwrap_or(failed));
         }
         print_error(&format!("Stored {} in {}.", counted(producer.stored(), "record"), self.topic.name()));
@@ -201,7 +201,7 @@ impl ProduceArgs {
         Ok(self.partitioner.or(of_profile).unwrap_or_default())
     }
 
-    async fn handling(&self, client: &KafkaClient) -> Result<LineHandling, String> {
+    async fn handling(&self, client: &KafkaClient) -> Result<LinePipeline, String> {
         let mut checks = InputChecks::new(warn);
         let encoder = if self.encodes() { Some(self.encoder(client).await?) } else { None };
         if encoder.is_none() {
@@ -216,7 +216,7 @@ impl ProduceArgs {
             let found = client.env().timeout(SUBJECT_CHECK_TIMEOUT, exists).await.flatten();
             checks.subject = found.map(|_| subject);
         }
-        Ok(LineHandling { format: self.format(client.env()), encoder, checks: Some(checks) })
+        Ok(LinePipeline { format: self.format(client.env()), encoder, checks: Some(checks) })
     }
 
     async fn encoder(&self, client: &KafkaClient) -> Result<RecordEncoder, String> {
@@ -234,7 +234,7 @@ impl ProduceArgs {
         for (part, given, version, message, _) in parts.into_iter().filter(|(.., is_present)| *is_present) {
             let subject = given.clone().unwrap_or_else(|| part.subject(self.topic.name()));
             let is_chosen = given.is_some() || version.is_some();
-            let Some(schema) = schemas.of_subject(&subject, version).await? else {
+            let Some(schema) = schemas.load_by_subject(&subject, version).await? else {
                 let is_last = part == KeyOrValue::Value || !has_values;
                 if is_chosen || message.is_some() || is_last && !self.json && encoder.parts[0].is_none() {
                     return Err(format!("subject {subject} does not exist; list subjects with `ottla schemas list`"));
@@ -259,10 +259,10 @@ impl ProduceArgs {
 
     fn format(&self, env: &Env) -> LineFormat {
         let meaning = match self.key_separator.clone() {
-            Some(separator) => LineMeaning::KeyAndValue { separator, empty_is_tombstone: self.tombstones },
-            None if self.json => LineMeaning::Json { keeps_partition: !self.ignore_partitions },
-            None if self.tombstones => LineMeaning::DeletedKey,
-            None => LineMeaning::Value(self.key.clone().map(Into::into)),
+            Some(separator) => LineContent::KeyAndValue { separator, empty_is_tombstone: self.tombstones },
+            None if self.json => LineContent::Json { keeps_partition: !self.ignore_partitions },
+            None if self.tombstones => LineContent::DeletedKey,
+            None => LineContent::Value(self.key.clone().map(Into::into)),
         };
         let rules = if self.exact { LineRules::Exact } else { LineRules::Saved };
         LineFormat {
@@ -295,7 +295,9 @@ async fn check_delay_topic(client: &KafkaClient, topic: &str) -> Result<(), Stri
 
 fn delay_ms(text: &str) -> Result<i64, &'static str> {
     let has_unit = text == "0" || text.parse::<i64>().is_err();
-    parse_span_ms(text).filter(|ms| *ms >= 0 && has_unit).ok_or("expected a duration with a unit, such as 30s or 2h")
+    parse_duration_ms(text)
+        .filter(|ms| *ms >= 0 && has_unit)
+        .ok_or("expected a duration with a unit, such as 30s or 2h")
 }
 
 fn header(text: &str) -> Result<Header, &'static str> {

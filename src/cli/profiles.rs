@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 const VARIABLE: &str = "OTTLA_PROFILE";
-const ENDING: &str = ".properties";
+const FILE_EXTENSION: &str = ".properties";
 
 /// Returns the file of the profile that `--profile` selects, or else `OTTLA_PROFILE`. Returns `None` if neither is set.
 pub(super) fn file_of(flag: Option<&str>) -> Result<Option<PathBuf>, String> {
@@ -18,7 +18,7 @@ pub(super) fn file_of(flag: Option<&str>) -> Result<Option<PathBuf>, String> {
 }
 
 fn find(name: &str) -> Result<PathBuf, String> {
-    if name.contains('/') || name.ends_with(ENDING) && Path::new(name).exists() {
+    if name.contains('/') || name.ends_with(FILE_EXTENSION) && Path::new(name).exists() {
         return Ok(name.into());
     }
     let home = || Some(PathBuf::from(variable("HOME")?).join(".config"));
@@ -26,7 +26,7 @@ fn find(name: &str) -> Result<PathBuf, String> {
     let folder = base
         .ok_or("cannot locate the profile because HOME is not set; specify its file path instead")?
         .join("ottla/profiles");
-    let file = folder.join(format!("{}{ENDING}", name.strip_suffix(ENDING).unwrap_or(name)));
+    let file = folder.join(format!("{}{FILE_EXTENSION}", name.strip_suffix(FILE_EXTENSION).unwrap_or(name)));
     // If the file's existence cannot be checked, reading it will produce a better error message.
     if file.try_exists().unwrap_or(true) {
         return Ok(file);
@@ -41,7 +41,7 @@ fn find(name: &str) -> Result<PathBuf, String> {
 fn names_in(folder: &Path) -> Vec<String> {
     let files = std::fs::read_dir(folder).into_iter().flatten().flatten();
     let mut names: Vec<String> =
-        files.filter_map(|file| Some(file.file_name().to_str()?.strip_suffix(ENDING)?.to_owned())).collect();
+        files.filter_map(|file| Some(file.file_name().to_str()?.strip_suffix(FILE_EXTENSION)?.to_owned())).collect();
     names.sort();
     names
 }

@@ -1,7 +1,7 @@
 //! Progress reporting for long-running commands, on stderr.
 //!
-//! Invariants: no progress figures are printed for work that completes within [`QUIET`]. On a terminal, progress uses a
-//! single line, which is erased at the end. Any other output gets a new line every [`LOG_PAUSE`].
+//! Invariants: no progress figures are printed for work that completes within [`INITIAL_DELAY`]. On a terminal,
+//! progress uses a single line, which is erased at the end. Any other output gets a new line every [`LOG_INTERVAL`].
 
 use std::io::{IsTerminal, Write};
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -11,9 +11,9 @@ use tokio::time::Instant;
 
 use ottla_base::phrases::printable;
 
-const QUIET: Duration = Duration::from_secs(2);
-const TERMINAL_PAUSE: Duration = Duration::from_millis(500);
-const LOG_PAUSE: Duration = Duration::from_secs(10);
+const INITIAL_DELAY: Duration = Duration::from_secs(2);
+const TERMINAL_INTERVAL: Duration = Duration::from_millis(500);
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The escape sequence that erases the current terminal line.
 const ERASE: &str = "\r\x1b[K";
@@ -31,7 +31,7 @@ pub(super) struct ProgressLine {
 impl ProgressLine {
     pub(super) fn new(command: &'static str, now: Instant) -> ProgressLine {
         let is_terminal = std::io::stderr().is_terminal();
-        ProgressLine { command, is_terminal, due: now + QUIET, is_on_terminal: false, notes: Vec::new() }
+        ProgressLine { command, is_terminal, due: now + INITIAL_DELAY, is_on_terminal: false, notes: Vec::new() }
     }
 
     /// Shows `figures`, which must fit on one line. Each of the `notes` is printed immediately, only once, and is not
@@ -45,7 +45,7 @@ impl ProgressLine {
         }
         self.notes = notes;
         if now >= self.due {
-            let (after, pause) = if self.is_terminal { ("", Duration::ZERO) } else { ("\n", LOG_PAUSE) };
+            let (after, pause) = if self.is_terminal { ("", Duration::ZERO) } else { ("\n", LOG_INTERVAL) };
             let _ = write!(std::io::stderr(), "{before}{command}: {figures}{after}");
             self.due = now + pause;
             self.is_on_terminal = self.is_terminal;
@@ -68,14 +68,15 @@ pub(super) fn with_progress<T>(command: &str, measure: impl Fn() -> (u64, u64) +
     std::thread::scope(|scope| {
         scope.spawn(move || {
             let is_terminal = std::io::stderr().is_terminal();
-            let (before, after, pause) = if is_terminal { (ERASE, "", TERMINAL_PAUSE) } else { ("", "\n", LOG_PAUSE) };
-            let mut next = QUIET;
+            let (before, after, pause) =
+                if is_terminal { (ERASE, "", TERMINAL_INTERVAL) } else { ("", "\n", LOG_INTERVAL) };
+            let mut next = INITIAL_DELAY;
             // The pipe may be closed.
             while ended.recv_timeout(next) == Err(RecvTimeoutError::Timeout) {
                 let _ = write!(std::io::stderr(), "{before}{command}: {}{after}", share(measure()));
                 next = pause;
             }
-            if next != QUIET {
+            if next != INITIAL_DELAY {
                 let _ = write!(std::io::stderr(), "{before}");
             }
         });

@@ -38,7 +38,7 @@ pub(super) struct ProofRequest<'a> {
 }
 
 /// The results of searching the disks and tiered storage.
-struct SearchedPlaces {
+struct ErasureSearchResults {
     disks: Option<Proof>,
     tier: Option<Proof>,
     /// Why old versions of objects may exist in the bucket.
@@ -57,14 +57,14 @@ impl ProofRequest<'_> {
         let mut outcome = None;
         let prove = async |env: &Env| {
             let search =
-                || ottla_offline::prove_directories(&claim, self.directories, &self.rings.with(&config), &done);
+                || ottla_offline::verify_directories(&claim, self.directories, &self.rings.with(&config), &done);
             let disks = (!self.directories.is_empty()).then(search).transpose()?;
             let tier = ottla_offline::prove_tier(env, &claim, &config, [&done, &total]).await?;
             let old_versions = match ottla_offline::tier_keeps_versions(env, &claim, &config).await {
                 Ok(keeps_versions) => keeps_versions.then(|| OLD_VERSIONS.to_owned()),
                 Err(why) => Some(format!("{}. {UNKNOWN_VERSIONS}", printable(&why))),
             };
-            Ok::<_, String>(SearchedPlaces { disks, tier, old_versions })
+            Ok::<_, String>(ErasureSearchResults { disks, tier, old_versions })
         };
         let in_runtime = async |env: Env| {
             outcome = Some(Box::pin(prove(&env)).await);
@@ -73,7 +73,7 @@ impl ProofRequest<'_> {
         let measure = || (done.load(Ordering::Relaxed), total.load(Ordering::Relaxed));
         with_progress("verify", measure, || run_client(in_runtime));
         match outcome {
-            Some(Ok(SearchedPlaces { disks: None, tier: None, .. })) => refuse(
+            Some(Ok(ErasureSearchResults { disks: None, tier: None, .. })) => refuse(
                 "nothing to search: specify data directories, a backup, or a bucket (ottla.tier.url in --config)",
                 2,
             ),
@@ -92,7 +92,7 @@ impl ProofRequest<'_> {
         Ok((receipt, claim))
     }
 
-    fn print(&self, receipt: &Receipt, searched: &SearchedPlaces) -> ExitCode {
+    fn print(&self, receipt: &Receipt, searched: &ErasureSearchResults) -> ExitCode {
         let disks = searched.disks.as_ref();
         let tier = searched.tier.as_ref();
         let proofs = || disks.into_iter().chain(tier);

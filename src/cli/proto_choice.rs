@@ -6,7 +6,7 @@ use clap::Args;
 
 use super::read_text;
 use super::streaming::warn;
-use ottla_schemas::Referenced;
+use ottla_schemas::ReferencedSchema;
 use ottla_tools::proto_imports::find_imports;
 use ottla_tools::records::{BareProtoDecoder, KeyOrValue, SchemaLoader};
 
@@ -15,7 +15,7 @@ const ALTERNATIVES_LISTED_MAX: usize = 10;
 
 // Not a doc comment, because clap would use it as the command's help text.
 #[derive(Args)]
-pub(super) struct ProtoChoiceArgs {
+pub(super) struct ProtoSchemaArgs {
     /// Deserialize values with this .proto file. Its imports are searched for in its directory and the ones above it.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["subject", "schema_version"], help_heading = HEADING)]
     proto: Option<PathBuf>,
@@ -47,7 +47,7 @@ pub(super) struct ProtoChoiceArgs {
 }
 
 /// The options for the key or for the value.
-struct PartChoice<'a> {
+struct ProtoPartOptions<'a> {
     part: KeyOrValue,
     file: Option<&'a Path>,
     subject: Option<&'a str>,
@@ -55,9 +55,9 @@ struct PartChoice<'a> {
     message: Option<&'a str>,
 }
 
-impl ProtoChoiceArgs {
+impl ProtoSchemaArgs {
     pub(super) fn is_used(&self) -> bool {
-        self.choices().iter().any(PartChoice::is_used)
+        self.choices().iter().any(ProtoPartOptions::is_used)
     }
 
     /// The decoders of the key and the value.
@@ -70,16 +70,16 @@ impl ProtoChoiceArgs {
         Ok([key.decoder(schemas, topics).await?, value.decoder(schemas, topics).await?])
     }
 
-    fn choices(&self) -> [PartChoice<'_>; 2] {
+    fn choices(&self) -> [ProtoPartOptions<'_>; 2] {
         let shared_file = self.proto.as_deref().filter(|_| self.key_message.is_some() && self.key_subject.is_none());
-        let key = PartChoice {
+        let key = ProtoPartOptions {
             part: KeyOrValue::Key,
             file: self.key_proto.as_deref().or(shared_file),
             subject: self.key_subject.as_deref(),
             version: None,
             message: self.key_message.as_deref(),
         };
-        let value = PartChoice {
+        let value = ProtoPartOptions {
             part: KeyOrValue::Value,
             file: self.proto.as_deref(),
             subject: self.subject.as_deref(),
@@ -90,7 +90,7 @@ impl ProtoChoiceArgs {
     }
 }
 
-impl PartChoice<'_> {
+impl ProtoPartOptions<'_> {
     fn is_used(&self) -> bool {
         self.file.is_some() || self.subject.is_some() || self.version.is_some() || self.message.is_some()
     }
@@ -118,13 +118,14 @@ impl PartChoice<'_> {
         let text = read_text(file)?;
         let imports = find_imports(file, &text, &[], read_text)?;
         let imports =
-            Vec::from_iter(imports.iter().map(|import| Referenced { name: &import.name, text: &import.text }));
-        BareProtoDecoder::of_file(&text, &imports, self.message).map_err(|why| format!("{}: {why}", file.display()))
+            Vec::from_iter(imports.iter().map(|import| ReferencedSchema { name: &import.name, text: &import.text }));
+        BareProtoDecoder::from_proto_file(&text, &imports, self.message)
+            .map_err(|why| format!("{}: {why}", file.display()))
     }
 
     async fn load_subject(&self, schemas: &SchemaLoader, subject: &str) -> Result<BareProtoDecoder, String> {
         let missing = || format!("subject {subject} does not exist; list subjects with `ottla schemas list`");
-        let schema = schemas.of_subject(subject, self.version).await?.ok_or_else(missing)?;
+        let schema = schemas.load_by_subject(subject, self.version).await?.ok_or_else(missing)?;
         BareProtoDecoder::new(&schema.parsed, self.message).map_err(|why| format!("subject {subject}: {why}"))
     }
 }

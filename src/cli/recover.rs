@@ -11,7 +11,7 @@ use super::{CLOSE_TIMEOUT, print_error, print_line, refuse};
 use ottla_base::env::Env;
 use ottla_base::ids::BrokerId;
 use ottla_config::Config;
-use ottla_offline::{RecoverRequest, Rescue, RescueKind};
+use ottla_offline::{NodeRecoveryKind, PreparedRecovery, RecoverRequest};
 
 /// Recover from a lost controller quorum by making this stopped node the only voter.
 ///
@@ -58,7 +58,8 @@ impl Recover {
     }
 
     fn recover(&self, env: &Env, config: &Config) -> Result<(), String> {
-        let rescue = Rescue::examine_with_keys(env, self.request(config), &ottla_offline::key_settings(config))?;
+        let rescue =
+            PreparedRecovery::examine_with_keys(env, self.request(config), &ottla_offline::key_settings(config))?;
         print_line(rescue.plan());
         if self.dry_run {
             return Ok(());
@@ -72,9 +73,9 @@ impl Recover {
     fn request(&self, config: &Config) -> RecoverRequest {
         RecoverRequest {
             kind: match (self.alone, self.rejoin) {
-                (true, _) => RescueKind::Alone,
-                (_, true) => RescueKind::Rejoin,
-                _ => RescueKind::OnlyVoter,
+                (true, _) => NodeRecoveryKind::Alone,
+                (_, true) => NodeRecoveryKind::Rejoin,
+                _ => NodeRecoveryKind::OnlyVoter,
             },
             node: BrokerId(config.broker().node_id),
             log_dirs: config.broker().log_dirs.iter().map(PathBuf::from).collect(),

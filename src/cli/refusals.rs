@@ -6,10 +6,10 @@ use clap::Args;
 
 use super::client::{ClientArgs, run_command};
 use super::denials::remedy_lines;
-use super::output::{print_json, warn_of_silent};
+use super::output::{print_json, warn_unresponsive};
 use super::{print_error, print_line};
-use ottla_admin::refusals::RefusedRequest;
-use ottla_base::phrases::{counted, printable, time_span};
+use ottla_admin::refusals::RejectedRequest;
+use ottla_base::phrases::{counted, format_duration, printable};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -55,8 +55,8 @@ impl RefusalsArgs {
     pub(super) fn run(self) -> ExitCode {
         run_command(async |env| {
             let mut found = self.client.connect(&env).await?.refusals().await?;
-            found.refusals.retain(|row| self.is_wanted(row));
-            warn_of_silent(&found.silent);
+            found.refusals.retain(|row| self.matches_filter(row));
+            warn_unresponsive(&found.silent);
             if !found.is_everybodys {
                 print_error(
                     "ottla: showing only your own requests; listing all requests requires the Describe permission on \
@@ -71,7 +71,7 @@ impl RefusalsArgs {
             if found.refusals.is_empty() {
                 print_line(format!(
                     "No matching rejected requests in the last {}.",
-                    time_span(now_ms - found.since_ms)
+                    format_duration(now_ms - found.since_ms)
                 ));
             }
             for (place, row) in found.refusals.iter().enumerate() {
@@ -88,7 +88,7 @@ impl RefusalsArgs {
         })
     }
 
-    fn is_wanted(&self, row: &RefusedRequest) -> bool {
+    fn matches_filter(&self, row: &RejectedRequest) -> bool {
         let is_about = |kind: &str, name: &str| row.resource_type == kind && row.resource == name;
         let has_failed_as = |name: &str| row.principal.is_empty() && is_about("USER", name);
         let is_of = |who: &String| *who == row.principal || who.strip_prefix("User:").is_some_and(has_failed_as);
@@ -108,10 +108,10 @@ pub(super) fn principal(text: &str) -> Result<String, String> {
     }
 }
 
-fn lines_of(row: &RefusedRequest, now_ms: i64) -> Vec<String> {
-    let RefusedRequest { api, error, .. } = row;
+fn lines_of(row: &RejectedRequest, now_ms: i64) -> Vec<String> {
+    let RejectedRequest { api, error, .. } = row;
     let count = counted(row.count, "time");
-    let ago = time_span(now_ms - row.last_ms);
+    let ago = format_duration(now_ms - row.last_ms);
     let who = if row.principal.is_empty() { "unauthenticated" } else { &row.principal };
     let id = if row.client_id.is_empty() { String::new() } else { format!(", client ID {}", row.client_id) };
     let mut lines = vec![

@@ -22,7 +22,7 @@ use ottla_security::Secret;
 use ottla_security::acl::Operation;
 use ottla_security::web_access::{WebAccess, basic_login};
 use ottla_tools::records::{KeySample, LoadedSchema, SchemaLoader};
-use ottla_tools::remote_registry::{ENABLE_REGISTRY, RemoteRegistry, bearer_login};
+use ottla_tools::remote_registry::{ENABLE_REGISTRY, RemoteRegistry, bearer_auth_header};
 
 pub(super) const LOCAL_REGISTRY: &str = "http://localhost:8081";
 const URL_KEY: &str = "schema.registry.url";
@@ -109,7 +109,7 @@ impl RecordRegistryArgs {
     pub(super) async fn schemas(&self, args: &ClientArgs, client: &KafkaClient) -> Result<SchemaLoader, String> {
         let properties = args.properties()?;
         let registry = match self.registry_url.as_deref().or(properties.get(URL_KEY)) {
-            Some(url) => Some(registry_by(client.env(), url, properties)?),
+            Some(url) => Some(registry_at(client.env(), url, properties)?),
             None => discover(client, properties).await?,
         };
         let unknown = || {
@@ -165,7 +165,7 @@ async fn discover(client: &KafkaClient, properties: &ClientProperties) -> Result
     // Do not send the credentials of a TLS profile in cleartext, because the user did not ask for that.
     let mut registry = match is_encrypted && url.starts_with("http:") {
         true => registry_of(client.env(), &url, &BTreeMap::new())?,
-        false => registry_by(client.env(), &url, properties)?,
+        false => registry_at(client.env(), &url, properties)?,
     };
     if registry.authorization.is_none() && may_reuse_password(properties, &url) {
         let credentials = sasl_credentials(&properties.resolved()?);
@@ -217,14 +217,14 @@ pub(super) fn is_registry_property(key: &str) -> bool {
 }
 
 /// The registry at `url`, with the credentials of `properties` unless those are meant for another registry.
-fn registry_by(env: &Env, url: &str, properties: &ClientProperties) -> Result<RemoteRegistry, String> {
+fn registry_at(env: &Env, url: &str, properties: &ClientProperties) -> Result<RemoteRegistry, String> {
     let same = |one: &str| one.trim().trim_end_matches('/') == url.trim().trim_end_matches('/');
     if properties.get(URL_KEY).is_some_and(|own| !same(own) && !own.split(',').any(same)) {
         return registry_of(env, url, &BTreeMap::new());
     }
     let values = properties.resolved()?;
     let url = values.get(URL_KEY).filter(|_| properties.get(URL_KEY).is_some_and(same)).map_or(url, String::as_str);
-    registry_of(env, url, &values).map_err(|why| properties.blame(&why))
+    registry_of(env, url, &values).map_err(|why| properties.with_location(&why))
 }
 
 /// Returns the first registry in `urls`, configured with Confluent's Java or librdkafka properties.
@@ -254,7 +254,7 @@ pub(super) fn registry_of(env: &Env, urls: &str, values: &BTreeMap<String, Strin
             .map(|(user, password)| basic_login(user, password))
             .ok_or("basic.auth.user.info: expected USER:PASSWORD")
     };
-    let authorization = user_info.map(basic).transpose()?.or(get("bearer.auth.token").map(bearer_login));
+    let authorization = user_info.map(basic).transpose()?.or(get("bearer.auth.token").map(bearer_auth_header));
     let own = values.iter().filter_map(|(key, value)| Some((key.strip_prefix(PREFIX)?.to_owned(), value.clone())));
     let mut tls: BTreeMap<_, _> = own.filter(|(key, _)| key.starts_with("ssl.")).collect();
     if let Some(path) = tls.remove("ssl.ca.location") {
@@ -275,8 +275,9 @@ impl RegistryAccessArgs {
     /// Errors name the offending option. It is an error if a profile's registry cannot be found, unless `falls_back` is
     /// set and the profile's cluster is on this machine: then the local registry is used, with a warning.
     pub(super) async fn registry(&self, env: &Env, falls_back: bool) -> Result<RemoteRegistry, String> {
-        let of_profile = Box::pin(self.of_profile(env, falls_back)).await?;
-        let url = self.url.as_deref().or(of_profile.as_ref().map(|registry| &*registry.url)).unwrap_or(LOCAL_REGISTRY);
+        let profile_registry = Box::pin(self.profile_registry(env, falls_back)).await?;
+        let url =
+            self.url.as_deref().or(profile_registry.as_ref().map(|registry| &*registry.url)).unwrap_or(LOCAL_REGISTRY);
         let url = url.trim().trim_end_matches('/');
         let (scheme, rest) = url.split_once("://").unwrap_or_default();
         if url.contains('@') {
@@ -292,19 +293,19 @@ impl RegistryAccessArgs {
         let access = WebAccess::to(url, &tls, &JavaOptions::of(&environment()), &|path| std::fs::read(path));
         let access = access.map_err(|why| TLS_OPTIONS.iter().fold(why, |why, (key, name)| why.replace(key, name)))?;
         let access = WebAccess { timeout: TIMEOUT, ..access };
-        let of_profile = of_profile.as_ref().filter(|registry| registry.url == url);
-        let access = of_profile.filter(|_| tls.is_empty()).map_or(access, |registry| registry.access.clone());
-        let authorization = self.authorization()?.or_else(|| of_profile?.authorization.clone());
+        let profile_registry = profile_registry.as_ref().filter(|registry| registry.url == url);
+        let access = profile_registry.filter(|_| tls.is_empty()).map_or(access, |registry| registry.access.clone());
+        let authorization = self.authorization()?.or_else(|| profile_registry?.authorization.clone());
         Ok(RemoteRegistry { env: env.clone(), url: url.to_owned(), access, authorization })
     }
 
     /// Returns the registry in the client properties, or else that of the cluster that the properties or flags select.
-    async fn of_profile(&self, env: &Env, falls_back: bool) -> Result<Option<RemoteRegistry>, String> {
+    async fn profile_registry(&self, env: &Env, falls_back: bool) -> Result<Option<RemoteRegistry>, String> {
         let properties = self.client.properties()?;
         let has_brokers = !self.client.bootstrap_server.is_empty();
         if self.url.is_some() || properties.get(URL_KEY).is_some() {
             if has_brokers && self.url.is_none() {
-                return Err(properties.blame(&format!(
+                return Err(properties.with_location(&format!(
                     "{URL_KEY} and --bootstrap-server may select different registries. Omit --bootstrap-server, or \
                      specify the registry with --url"
                 )));
@@ -312,7 +313,7 @@ impl RegistryAccessArgs {
             if has_brokers {
                 warn("--bootstrap-server has no effect, because --url selects the registry");
             }
-            let registry = properties.get(URL_KEY).map(|url| registry_by(env, url, properties)).transpose();
+            let registry = properties.get(URL_KEY).map(|url| registry_at(env, url, properties)).transpose();
             // A configuration error that concerns another registry does not affect this command.
             return registry.or_else(|why| if self.url.is_some() { Ok(None) } else { Err(why) });
         }
@@ -337,7 +338,7 @@ impl RegistryAccessArgs {
         }
         warn(&format!(
             "{why}. {}",
-            properties.blame(&format!("{URL_KEY} is not set, so this command uses {LOCAL_REGISTRY}"))
+            properties.with_location(&format!("{URL_KEY} is not set, so this command uses {LOCAL_REGISTRY}"))
         ));
         Ok(None)
     }
@@ -348,7 +349,7 @@ impl RegistryAccessArgs {
                 return Err("a password requires --user".into());
             }
             let token = secret(self.token.as_deref(), self.token_file.as_ref(), "OTTLA_REGISTRY_TOKEN")?;
-            return Ok(token.map(|token| bearer_login(token.trim())));
+            return Ok(token.map(|token| bearer_auth_header(token.trim())));
         };
         let password = secret(self.password.as_deref(), self.password_file.as_ref(), "OTTLA_REGISTRY_PASSWORD")?;
         let password = password.ok_or("--user requires --password, --password-file or OTTLA_REGISTRY_PASSWORD")?;

@@ -7,7 +7,7 @@ use clap::Args;
 use super::output::{confirm, print_json, print_table};
 use super::progress::with_progress;
 use super::storage::controller_endpoints;
-use super::streaming::complain;
+use super::streaming::report_error;
 use super::{CLOSE_TIMEOUT, print_error, print_line, refuse};
 use ottla_api::supported_features;
 use ottla_base::env::Env;
@@ -16,8 +16,8 @@ use ottla_base::phrases::byte_size;
 use ottla_base::timestamps::timestamp_text;
 use ottla_config::Config;
 use ottla_offline::{
-    ClusterRestore, ListedPoint, RestoreChoices, RestoreStatement, Transfer, TransferProgress, examine_restore_point,
-    list_restore_points,
+    ClusterRestore, ClusterRestoreOptions, ListedPoint, RestoreSummary, Transfer, TransferProgress,
+    examine_restore_point, list_restore_points,
 };
 
 /// Restore a cluster from tiered storage after all of its disks are lost.
@@ -95,7 +95,7 @@ impl RestoreClusterArgs {
         let env = runtime.block_on(async { Env::real() });
         let outcome = self.restore(&runtime, &env, &transfer);
         env.join_threads(CLOSE_TIMEOUT);
-        outcome.map_or_else(|why| complain(&why), |()| ExitCode::SUCCESS)
+        outcome.map_or_else(|why| report_error(&why), |()| ExitCode::SUCCESS)
     }
 
     /// Runs the restore. Progress is shown only after the confirmation prompt.
@@ -105,7 +105,7 @@ impl RestoreClusterArgs {
         let generation = self.generation;
         let skipped = self.skip_topic.iter().cloned().collect();
         let choices =
-            RestoreChoices { cluster_id, brokers, generation, skipped, is_dry_run: self.dry_run || self.list };
+            ClusterRestoreOptions { cluster_id, brokers, generation, skipped, is_dry_run: self.dry_run || self.list };
         if self.list {
             return runtime.block_on(list_restore_points(env, transfer, &choices)).map(|it| self.print_points(&it));
         }
@@ -140,7 +140,7 @@ impl RestoreClusterArgs {
         }
     }
 
-    fn print(&self, statement: &RestoreStatement, last: &str) {
+    fn print(&self, statement: &RestoreSummary, last: &str) {
         if self.json {
             print_json(statement);
             print_error(last);

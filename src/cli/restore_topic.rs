@@ -90,7 +90,7 @@ impl RestoreTopic {
             };
             let restored = async {
                 let mut backup = TopicBackup::open_with_keys(&self.backups, &self.topic, !self.no_groups, &keys)?;
-                leave_out_erased(&client, &mut backup, [&self.topic, self.name()]).await?;
+                exclude_erased(&client, &mut backup, [&self.topic, self.name()]).await?;
                 pause_delivery(&mut backup, &self.topic, self.name());
                 backup.settings.extend(self.settings.iter().cloned());
                 total_bytes.store(backup.logs.iter().map(|log| log.bytes).sum(), Ordering::Relaxed);
@@ -111,8 +111,8 @@ impl RestoreTopic {
     }
 
     fn report(&self, restored: &RestoredTopic, backup: &TopicBackup) -> ExitCode {
-        let RestoredTopic { records, groups, refused_groups, notes } = restored;
-        for line in backup.notes.iter().chain(notes).chain(refused_groups) {
+        let RestoredTopic { records, groups, rejected_groups, notes } = restored;
+        for line in backup.notes.iter().chain(notes).chain(rejected_groups) {
             print_error(&format!("ottla: restore-topic: {line}"));
         }
         let name = self.name();
@@ -123,10 +123,10 @@ impl RestoreTopic {
             true => print_json(&json!({"topic": name, "partitions": partitions, "records": records, "groups": groups})),
             false => print_line(summary),
         }
-        if refused_groups.is_empty() {
+        if rejected_groups.is_empty() {
             return ExitCode::SUCCESS;
         }
-        let count = refused_groups.len();
+        let count = rejected_groups.len();
         refuse(
             &format!("restore-topic: offsets of {count} groups were not restored: stop their consumers and retry"),
             1,
@@ -151,7 +151,7 @@ fn pause_delivery(backup: &mut TopicBackup, old_name: &str, new_name: &str) {
 
 /// Applies the cluster's erasure jobs to the backup, because they do not apply to the restored topic's new ID. `names`
 /// are the topic's old and new names.
-async fn leave_out_erased(client: &KafkaClient, backup: &mut TopicBackup, names: [&str; 2]) -> Result<(), String> {
+async fn exclude_erased(client: &KafkaClient, backup: &mut TopicBackup, names: [&str; 2]) -> Result<(), String> {
     let topics: Vec<String> = names.into_iter().map(String::from).chain([backup.id.to_string()]).collect();
     let list = match all_jobs(
         client,

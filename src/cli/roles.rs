@@ -128,7 +128,7 @@ impl RolesArgs {
                 Some(RolesAction::Delete { role, yes }) => return self.delete(&client, &access, role, *yes).await,
                 Some(RolesAction::Create(new)) => {
                     let acls = new.preset.acls(&new.role, &new.scope())?;
-                    if let Some(warning) = access.closing_warning() {
+                    if let Some(warning) = access.lockout_warning() {
                         confirm(&format!("{warning}. Create the role in {}?", self.client.cluster_name()), new.yes)?;
                     }
                     access.create_role(&client, &new.role, &acls, new.extend).await?;

@@ -14,7 +14,7 @@ use super::registry_access::RegistryAccessArgs;
 use super::schema_changes::{CompatibilityArgs, DeleteSchemaArgs, with_imports};
 use super::streaming::warn;
 use super::{print_error, print_line, read_text, refuse};
-use ottla_tools::remote_registry::{DraftReference, RemoteFailure, RemoteRegistry, SchemaDraft};
+use ottla_tools::remote_registry::{DraftReference, RemoteRegistry, RemoteRegistryError, SchemaDraft};
 
 /// Manage the schemas of any Confluent-compatible registry.
 ///
@@ -147,10 +147,10 @@ struct VersionArg(Option<u32>);
 /// The exit code of a command that failed, and the reason.
 pub(super) struct SchemasFailure(pub u8, pub String);
 
-impl From<RemoteFailure> for SchemasFailure {
-    fn from(failure: RemoteFailure) -> SchemasFailure {
+impl From<RemoteRegistryError> for SchemasFailure {
+    fn from(failure: RemoteRegistryError) -> SchemasFailure {
         let advice = advice(&failure);
-        SchemasFailure(if failure.is_about_the_schema() { 1 } else { 3 }, failure.message + advice)
+        SchemasFailure(if failure.is_schema_rejected() { 1 } else { 3 }, failure.message + advice)
     }
 }
 
@@ -243,7 +243,7 @@ impl DraftArgs {
 }
 
 /// Returns advice for a failure. The registry cannot give this advice, because it does not know this command's options.
-fn advice(failure: &RemoteFailure) -> &'static str {
+fn advice(failure: &RemoteRegistryError) -> &'static str {
     let says = |words: &str| failure.message.contains(words);
     match failure.code {
         _ if failure.status == 401 && !says("invalid credentials") => {

@@ -12,11 +12,16 @@ use super::logging::ReloadableFilter;
 use super::signals::Signals;
 use super::{CLOSE_TIMEOUT, logging, refuse};
 use ottla_base::env::Env;
-use ottla_config::Loaded;
-use ottla_server::{AfterStop, Start, start_with_notice, workers_max};
+use ottla_config::LoadedConfig;
+use ottla_server::{AfterStop, Start, start_with_callback, workers_max};
 
 /// Runs the broker, and returns the process's exit code. `seed` is the directory to apply once the broker is running.
-pub(super) fn serve(loaded: Loaded, cluster_id: Option<String>, seed: Option<&Path>, signals: &Signals) -> ExitCode {
+pub(super) fn serve(
+    loaded: LoadedConfig,
+    cluster_id: Option<String>,
+    seed: Option<&Path>,
+    signals: &Signals,
+) -> ExitCode {
     let (filter, flush_log) = logging::start();
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let workers_max = workers_max(&loaded.config);
@@ -62,7 +67,7 @@ async fn run(
 ) -> (Result<(), String>, AfterStop) {
     // A signal sent as soon as the broker is seen to be ready must already lead to a controlled shutdown.
     let (take_over, signal) = signals.prepare();
-    let server = match start_with_notice(env.clone(), start, &take_over).await {
+    let server = match start_with_callback(env.clone(), start, &take_over).await {
         Ok(server) => server,
         Err(reason) => return (Err(reason), AfterStop::Exit),
     };
@@ -86,7 +91,7 @@ async fn run(
     if after != AfterStop::Restart || outcome.is_ok() {
         return (outcome, after);
     }
-    signals.end_at_once();
+    signals.exit_immediately();
     // A signal that came during the shutdown cancels the restart.
     (if env.timeout(Duration::from_millis(1), signal).await.is_some() { Ok(()) } else { outcome }, after)
 }

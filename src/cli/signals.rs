@@ -14,28 +14,28 @@ use tokio::signal::unix::{SignalKind, signal};
 
 /// The process's handling of SIGTERM and SIGINT.
 pub(super) struct Signals {
-    ends_at_once: Arc<AtomicBool>,
+    exits_immediately: Arc<AtomicBool>,
 }
 
 impl Signals {
     /// Makes both signals terminate the process until [`Signals::next`] is awaited. A broker then exits with code 0,
     /// because it was asked to stop and startup can safely be interrupted at any point. Other commands keep the
     /// signal's default behavior, which needs a handler only in PID 1.
-    pub(super) fn end_the_process(is_broker: bool) -> Signals {
-        let ends_at_once = Arc::new(AtomicBool::new(true));
+    pub(super) fn exit_on_signal(is_broker: bool) -> Signals {
+        let exits_immediately = Arc::new(AtomicBool::new(true));
         if is_broker || std::process::id() == 1 {
             for number in [SIGTERM, SIGINT] {
                 let code = if is_broker { 0 } else { 128 + number };
                 // Registration fails only for signals that no program can handle.
-                let _ = flag::register_conditional_shutdown(number, code, Arc::clone(&ends_at_once));
+                let _ = flag::register_conditional_shutdown(number, code, Arc::clone(&exits_immediately));
             }
         }
-        Signals { ends_at_once }
+        Signals { exits_immediately }
     }
 
     /// Makes both signals terminate the process immediately again.
-    pub(super) fn end_at_once(&self) {
-        self.ends_at_once.store(true, Ordering::SeqCst);
+    pub(super) fn exit_immediately(&self) {
+        self.exits_immediately.store(true, Ordering::SeqCst);
     }
 
     /// Waits for the next signal; returns its name.
@@ -61,6 +61,6 @@ impl Signals {
                 _ = int.recv() => "SIGINT",
             }
         };
-        (move || self.ends_at_once.store(is_unhandled, Ordering::SeqCst), signal)
+        (move || self.exits_immediately.store(is_unhandled, Ordering::SeqCst), signal)
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::streaming::warn;
 use ottla_base::error::ErrorCode;
-use ottla_base::phrases::time_span;
+use ottla_base::phrases::format_duration;
 use ottla_client::diagnostics::ProblemSubject;
 use ottla_client::{ClientError, KafkaClient, RetryPolicy, is_retriable, take_retriable_error};
 use ottla_tools::records::StopRequest;
@@ -29,7 +29,7 @@ static IS_INTERRUPTED: AtomicBool = AtomicBool::new(false);
 /// Runs `work`, and prints one warning for each stall of `client`.
 pub(super) async fn watching_stalls<T>(client: &KafkaClient, stop: &StopRequest, work: impl Future<Output = T>) -> T {
     let watch = async {
-        stop.unless_made(report_stalls(client)).await;
+        stop.unless_requested(report_stalls(client)).await;
         IS_INTERRUPTED.store(true, Ordering::Relaxed);
         std::future::pending::<Infallible>().await
     };
@@ -46,7 +46,7 @@ async fn report_stalls(client: &KafkaClient) -> Infallible {
         let error = take_retriable_error(client);
         intervals = if error.is_some() { intervals + 1 } else { 0 };
         if let Some(error) = error.filter(|_| intervals == 2) {
-            let limit = time_span(INTERRUPTIBLE.timeout.as_millis() as i64);
+            let limit = format_duration(INTERRUPTIBLE.timeout.as_millis() as i64);
             let cause = cause_of(client, error).await;
             warn(&format!("waiting for the cluster to accept records: {cause}. Retrying for up to {limit}"));
         }

@@ -13,8 +13,10 @@ use super::print_line;
 use super::tier_view::print_tier;
 use ottla_admin::nodes::{LastBackup, LastBackupRequest, QuorumDiagnostics};
 use ottla_admin::upgrade::UpgradeStatus;
-use ottla_base::phrases::{byte_size, counted, grouped, printable, time_span};
-use ottla_client::diagnostics::{ClusterGrade, ClusterStatus, NodeOverview, StatusSource, TierOverview, disk_state};
+use ottla_base::phrases::{byte_size, counted, format_duration, grouped, printable};
+use ottla_client::diagnostics::{
+    ClusterHealthLevel, ClusterStatus, NodeOverview, StatusSource, TierOverview, disk_state,
+};
 use ottla_tools::balancing::BalancingRequests;
 use ottla_tools::upgrade;
 
@@ -80,7 +82,7 @@ struct NodeBackup {
 
 impl StatusArgs {
     pub(super) fn run(self) -> ExitCode {
-        let mut grade = ClusterGrade::Well;
+        let mut grade = ClusterHealthLevel::Well;
         let code = run_command(async |env| {
             let client = self.client.connect(&env).await?;
             let topic = self.topic.as_deref();
@@ -115,9 +117,9 @@ impl StatusArgs {
             Ok(())
         });
         match grade {
-            ClusterGrade::Well => code,
-            ClusterGrade::Degraded => ExitCode::from(3),
-            ClusterGrade::Impaired => ExitCode::from(4),
+            ClusterHealthLevel::Well => code,
+            ClusterHealthLevel::Degraded => ExitCode::from(3),
+            ClusterHealthLevel::Impaired => ExitCode::from(4),
         }
     }
 }
@@ -177,7 +179,7 @@ fn describe_backups(nodes: impl Iterator<Item = i32>, backups: &[NodeBackup]) ->
     nodes.sort_by_key(|node| Reverse(ages.get(node).map(|age_ms| age_ms.map(|age_ms| age_ms / MINUTE_MS))));
     let text = |node: &i32| match ages.get(node) {
         Some(Some(..MINUTE_MS)) => "less than a minute ago".to_owned(),
-        Some(Some(age_ms)) => format!("{} ago", time_span(age_ms - age_ms % MINUTE_MS)),
+        Some(Some(age_ms)) => format!("{} ago", format_duration(age_ms - age_ms % MINUTE_MS)),
         Some(None) => "none recorded".to_owned(),
         None => "unknown".to_owned(),
     };
@@ -218,7 +220,7 @@ fn print_nodes(status: &ClusterStatus, upgrade: Option<&UpgradeStatus>) {
             broker.map(|broker| grouped(broker.led as u64)),
             broker.map(|broker| grouped(broker.hosted as u64)),
             upgrade.and_then(|upgrade| upgrade.build_of(node.id)).or(facts.map(|facts| facts.version.clone())),
-            facts.map(|facts| time_span(facts.uptime_ms)),
+            facts.map(|facts| format_duration(facts.uptime_ms)),
             facts.map(|facts| grouped(facts.connections)),
             facts.and_then(|facts| facts.memory_bytes).map(byte_size),
             node.restart().map(|word| match facts.and_then(|facts| facts.restart_notes.first()) {
@@ -251,7 +253,8 @@ fn print_quorum(quorum: &QuorumDiagnostics) {
             true => "voter",
             false => "observer",
         };
-        let heard = member.heard_ms.map_or("no contact since the last election".into(), |ms| time_span(ms) + " ago");
+        let heard =
+            member.heard_ms.map_or("no contact since the last election".into(), |ms| format_duration(ms) + " ago");
         vec![member.node.to_string(), role.into(), or_dash(member.behind.map(grouped)), heard]
     });
     print_line("");

@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 use super::{print_error, print_line, refuse};
 use ottla_api::supported_features;
 use ottla_base::env::Env;
-use ottla_config::{Config, Loaded};
+use ottla_config::{Config, LoadedConfig};
 use ottla_offline::{FormatRequest, Quorum, features};
 
 /// Format and inspect data directories, like kafka-storage.sh.
@@ -89,7 +89,7 @@ impl Storage {
     }
 
     /// Runs a subcommand that does not need the broker's settings.
-    pub(super) fn run_alone(&self) -> ExitCode {
+    pub(super) fn run_standalone(&self) -> ExitCode {
         match &self.command {
             StorageCommand::RandomUuid => print(Ok(format!("{}\n", Env::real().random_uuid()))),
             StorageCommand::VersionMapping { release_version } => {
@@ -109,7 +109,7 @@ impl Storage {
         }
     }
 
-    pub(super) fn run(&self, loaded: &Loaded) -> ExitCode {
+    pub(super) fn run(&self, loaded: &LoadedConfig) -> ExitCode {
         let log_dirs: Vec<PathBuf> = loaded.config.broker().log_dirs.iter().map(PathBuf::from).collect();
         match &self.command {
             StorageCommand::Info => {
@@ -118,13 +118,13 @@ impl Storage {
                 ExitCode::from(u8::from(problems))
             }
             StorageCommand::Format(format) => print(format.run(loaded, log_dirs)),
-            _ => self.run_alone(),
+            _ => self.run_standalone(),
         }
     }
 }
 
 impl Format {
-    fn run(&self, loaded: &Loaded, log_dirs: Vec<PathBuf>) -> Result<String, String> {
+    fn run(&self, loaded: &LoadedConfig, log_dirs: Vec<PathBuf>) -> Result<String, String> {
         let broker = loaded.config.broker();
         let quorum = match (&self.initial_controllers, self.standalone, self.no_initial_controllers) {
             (Some(voters), ..) => Quorum::Initial(voters.clone()),

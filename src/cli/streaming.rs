@@ -27,11 +27,11 @@ pub(super) const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 
 /// Like `run_command`, but for a command that chooses its own exit code when it returns no error.
 pub(super) fn run_stream(command: impl AsyncFnOnce(Env) -> Result<ExitCode, String>) -> ExitCode {
-    run_client(async |env| Box::pin(command(env)).await.unwrap_or_else(|why| complain(&why)))
+    run_client(async |env| Box::pin(command(env)).await.unwrap_or_else(|why| report_error(&why)))
 }
 
 /// Prints an error, and returns exit code 1.
-pub(super) fn complain(why: &str) -> ExitCode {
+pub(super) fn report_error(why: &str) -> ExitCode {
     refuse(&why.lines().map(printable).collect::<Vec<_>>().join("\n"), 1)
 }
 

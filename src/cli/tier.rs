@@ -14,17 +14,17 @@ use ottla_base::ids::BrokerId;
 use ottla_base::phrases::counted;
 use ottla_client::Destination;
 
-const POLL_PAUSE: Duration = Duration::from_millis(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// Maintain tiered storage.
 #[derive(Args)]
 pub(super) struct TierArgs {
     #[command(subcommand)]
-    verb: TierVerb,
+    verb: TierSubcommand,
 }
 
 #[derive(Subcommand)]
-enum TierVerb {
+enum TierSubcommand {
     /// Rebuild the tiered storage manifest from the objects in the bucket.
     ///
     /// The manifest is the cluster's list of the data in tiered storage. Rebuild it if `ottla status` reports missing
@@ -55,7 +55,7 @@ enum TierVerb {
 
 impl TierArgs {
     pub(super) fn run(self) -> ExitCode {
-        let TierVerb::Rebuild { yes, json, client: connection } = self.verb;
+        let TierSubcommand::Rebuild { yes, json, client: connection } = self.verb;
         run_command(async |env| {
             let client = connection.connect(&env).await?;
             let cluster = connection.cluster_name();
@@ -79,7 +79,7 @@ impl TierArgs {
                     "reading the bucket (if this stalls, `ottla status` shows any errors)",
                     Vec::new(),
                 );
-                env.sleep(POLL_PAUSE).await;
+                env.sleep(POLL_INTERVAL).await;
                 progress = client.ask(node, &RebuildTier { starts: false }).await?;
             }
             if json {

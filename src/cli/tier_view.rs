@@ -6,7 +6,7 @@ use super::output::print_table;
 use super::print_line;
 use ottla_admin::tier::{BucketStatus, TierMode, TierSizes};
 use ottla_base::ids::internal_topics;
-use ottla_base::phrases::{byte_size, counted, printable, time_span};
+use ottla_base::phrases::{byte_size, counted, format_duration, printable};
 use ottla_client::diagnostics::TierOverview;
 
 /// The maximum number of topics that are listed, largest first.
@@ -44,7 +44,7 @@ fn print_bucket(bucket: &BucketStatus) {
     let bytes = byte_size(bucket.bytes);
     let dead = byte_size(bucket.dead_bytes);
     let restore_point = match bucket.restore_point_age_ms {
-        Some(ms) => format!("the restore point is {} old", time_span(ms)),
+        Some(ms) => format!("the restore point is {} old", format_duration(ms)),
         None => "no restore point (snapshot of the cluster metadata) has been reported yet".into(),
     };
     print_line(format_args!(
@@ -80,5 +80,10 @@ fn print_topics(tier: &TierOverview, with_internal: bool) {
 }
 
 fn sizes(sizes: &TierSizes) -> [String; 4] {
-    [byte_size(sizes.local_bytes), byte_size(sizes.tier_bytes), byte_size(sizes.lag_bytes), time_span(sizes.lag_ms)]
+    [
+        byte_size(sizes.local_bytes),
+        byte_size(sizes.tier_bytes),
+        byte_size(sizes.lag_bytes),
+        format_duration(sizes.lag_ms),
+    ]
 }

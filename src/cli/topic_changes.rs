@@ -16,8 +16,8 @@ use super::topic_verbs::find_all;
 use ottla_base::error::ErrorCode;
 use ottla_base::phrases::{counted, printable};
 use ottla_client::{
-    ClientError, ConfigChange, ConfigResource, KafkaClient, NewPartitions, PartitionName, TopicDescription,
-    TopicInterest, TopicPlan, Visible,
+    ClientError, ConfigChange, ConfigResource, IsolationLevel, KafkaClient, NewPartitions, PartitionName,
+    TopicDescription, TopicPlan, TopicSubscription,
 };
 use ottla_config::queues::DELAY_TARGET;
 use ottla_tools::change_warnings::PlannedChange;
@@ -272,11 +272,11 @@ impl TopicChange<'_> {
             self.check_deletable(topic, &args.partition, before).await?;
         }
         let plan = RangePlan {
-            topics: TopicInterest::Listed(topics.into_iter().map(|it| it.name).collect()),
+            topics: TopicSubscription::Listed(topics.into_iter().map(|it| it.name).collect()),
             partitions: args.partition.clone(),
             from: RangeStart::At(LogPosition::Start),
             until: Some(before),
-            visible: Visible::Everything,
+            visible: IsolationLevel::Everything,
         };
         let ranges = plan.stored_ranges(self.client).await?;
         let offsets = counted(ranges.values().map(|range| i128::from(range.end - range.start)).sum::<i128>(), "offset");

@@ -8,18 +8,18 @@ use serde_json::json;
 
 use super::client::ClientArgs;
 use super::grammar::TopicListArgs;
-use super::output::{print_json, print_table, warn_of_silent};
+use super::output::{print_json, print_table, warn_unresponsive};
 use super::topic_changes::{AlterTopicsArgs, CreateTopicsArgs, DeleteRecordsArgs, DeleteTopicsArgs, TopicChange};
 use super::{denials, print_error, print_line};
 use ottla_base::env::Env;
 use ottla_base::ids::{BrokerId, PartitionIndex};
-use ottla_base::phrases::{byte_size, printable, time_span};
+use ottla_base::phrases::{byte_size, format_duration, printable};
 use ottla_base::timestamps::timestamp_text;
 use ottla_client::diagnostics::{DelayOverview, delay_overview};
-use ottla_client::{ClientError, KafkaClient, PartitionName, TopicDescription, Visible};
+use ottla_client::{ClientError, IsolationLevel, KafkaClient, PartitionName, TopicDescription};
 
 #[derive(Subcommand)]
-pub(super) enum TopicVerb {
+pub(super) enum TopicSubcommand {
     /// List topics with their partition count, health and size.
     List {
         /// Include topics whose names start with an underscore.
@@ -38,20 +38,22 @@ pub(super) enum TopicVerb {
     ResumeDelivery(TopicListArgs),
 }
 
-impl TopicVerb {
+impl TopicSubcommand {
     pub(super) async fn run(&self, env: &Env, cluster: &ClientArgs, json: bool) -> Result<(), String> {
         let client = cluster.connect(env).await?;
         denials::require(match self {
-            TopicVerb::List { .. } | TopicVerb::Describe(_) => "Describe",
-            TopicVerb::Create(_) => "Create and Describe",
-            TopicVerb::Alter(_) => "Describe, and AlterConfigs (for settings) or Alter (for partitions)",
-            TopicVerb::Delete(_) | TopicVerb::DeleteRecords(_) => "Delete",
-            TopicVerb::PauseDelivery(_) | TopicVerb::ResumeDelivery(_) => "Describe, DescribeConfigs and AlterConfigs",
+            TopicSubcommand::List { .. } | TopicSubcommand::Describe(_) => "Describe",
+            TopicSubcommand::Create(_) => "Create and Describe",
+            TopicSubcommand::Alter(_) => "Describe, and AlterConfigs (for settings) or Alter (for partitions)",
+            TopicSubcommand::Delete(_) | TopicSubcommand::DeleteRecords(_) => "Delete",
+            TopicSubcommand::PauseDelivery(_) | TopicSubcommand::ResumeDelivery(_) => {
+                "Describe, DescribeConfigs and AlterConfigs"
+            }
         });
         let change = TopicChange { client: &client, cluster: cluster.cluster_name(), json };
         match self {
-            TopicVerb::List { internal } => list(&client, *internal, json).await,
-            TopicVerb::Describe(names) => {
+            TopicSubcommand::List { internal } => list(&client, *internal, json).await,
+            TopicSubcommand::Describe(names) => {
                 let topics = find_all(&client, names).await?;
                 for (place, topic) in topics.iter().enumerate() {
                     if topics.len() > 1 && !json {
@@ -61,12 +63,12 @@ impl TopicVerb {
                 }
                 Ok(())
             }
-            TopicVerb::Create(args) => change.create(args).await,
-            TopicVerb::Alter(args) => change.alter(args).await,
-            TopicVerb::Delete(args) => change.delete(args).await,
-            TopicVerb::DeleteRecords(args) => Box::pin(change.delete_records(args)).await,
-            TopicVerb::PauseDelivery(names) => Box::pin(change.set_delivery_paused(names, true)).await,
-            TopicVerb::ResumeDelivery(names) => Box::pin(change.set_delivery_paused(names, false)).await,
+            TopicSubcommand::Create(args) => change.create(args).await,
+            TopicSubcommand::Alter(args) => change.alter(args).await,
+            TopicSubcommand::Delete(args) => change.delete(args).await,
+            TopicSubcommand::DeleteRecords(args) => Box::pin(change.delete_records(args)).await,
+            TopicSubcommand::PauseDelivery(names) => Box::pin(change.set_delivery_paused(names, true)).await,
+            TopicSubcommand::ResumeDelivery(names) => Box::pin(change.set_delivery_paused(names, false)).await,
         }
     }
 }
@@ -85,7 +87,7 @@ async fn list(client: &KafkaClient, with_internal: bool, json: bool) -> Result<(
     let mut topics = client.describe_topics(None, false).await?;
     topics.retain(|topic| with_internal || !topic.looks_internal());
     let loads = optional(client.topic_loads().await);
-    loads.iter().for_each(|loads| warn_of_silent(&loads.silent));
+    loads.iter().for_each(|loads| warn_unresponsive(&loads.silent));
     let bytes = |topic: &TopicDescription| Some(loads.as_ref()?.topics.get(&topic.name)?.bytes);
     if json {
         let topics = topics.iter().map(|topic| {
@@ -114,7 +116,7 @@ async fn list(client: &KafkaClient, with_internal: bool, json: bool) -> Result<(
 
 async fn describe(client: &KafkaClient, topic: &TopicDescription, json: bool) {
     let loads = optional(client.partition_loads(&topic.name).await);
-    loads.iter().for_each(|loads| warn_of_silent(&loads.silent));
+    loads.iter().for_each(|loads| warn_unresponsive(&loads.silent));
     let bytes = |index| Some(loads.as_ref()?.partitions.get(&index)?.bytes);
     let offsets: BTreeMap<_, _> = match &loads {
         Some(loads) => loads.partitions.iter().map(|(index, load)| (*index, (load.start, load.end))).collect(),
@@ -150,7 +152,7 @@ fn print_delay(delay: &DelayOverview) {
     print_line(format!("\nDelivers to {} when records are due:", printable(&delay.target)));
     let rows = delay.partitions.iter().map(|it| {
         let next_due = it.next_due_ms.map(timestamp_text);
-        let lateness = it.lateness_ms.map(time_span);
+        let lateness = it.lateness_ms.map(format_duration);
         vec![it.partition.to_string(), or_dash(it.waiting), or_dash(next_due), or_dash(lateness)]
     });
     print_table(&["PARTITION", "WAITING", "NEXT DUE", "LATENESS"], rows);
@@ -164,8 +166,8 @@ fn print_delay(delay: &DelayOverview) {
 async fn listed_offsets(client: &KafkaClient, topic: &TopicDescription) -> BTreeMap<PartitionIndex, (i64, i64)> {
     let led = topic.partitions.iter().filter(|partition| partition.leader.is_some());
     let at = |time| led.clone().map(|partition| (PartitionName::new(&topic.name, partition.index), time)).collect();
-    let starts = client.offsets_at(&at(-2), Visible::Everything).await;
-    let ends = client.offsets_at(&at(-1), Visible::Everything).await;
+    let starts = client.offsets_at(&at(-2), IsolationLevel::Everything).await;
+    let ends = client.offsets_at(&at(-1), IsolationLevel::Everything).await;
     let both = starts.into_iter().zip(ends.into_values());
     both.filter_map(|((name, start), end)| Some((name.partition, (start.ok()?, end.ok()?)))).collect()
 }

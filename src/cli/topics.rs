@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::client::{ClientArgs, KAFKAS_WAIT, run_client, run_command};
+use super::client::{ClientArgs, KAFKA_TOOL_TIMEOUT, run_client, run_command};
 use super::output::{preview, print_warnings};
-use super::topic_verbs::TopicVerb;
+use super::topic_verbs::TopicSubcommand;
 use super::{print_error, print_line, refuse};
 use ottla_base::env::Env;
 use ottla_client::{Connector, TopicPlan};
@@ -27,7 +27,7 @@ use ottla_tools::kafka_tools::{DescribeFilter, Entry, api_versions};
 #[command(infer_long_args = true, after_help = EXAMPLES)]
 pub(super) struct TopicsArgs {
     #[command(subcommand)]
-    verb: Option<TopicVerb>,
+    verb: Option<TopicSubcommand>,
 
     /// Print the output as JSON.
     #[arg(long, global = true)]
@@ -131,7 +131,7 @@ struct TopicAction {
 impl TopicsArgs {
     pub(super) fn run(&self) -> ExitCode {
         if self.flags == KafkaTopicFlags::default() {
-            let verb = self.verb.as_ref().unwrap_or(&TopicVerb::List { internal: false });
+            let verb = self.verb.as_ref().unwrap_or(&TopicSubcommand::List { internal: false });
             run_command(async |env| verb.run(&env, &self.client, self.json).await)
         } else if self.verb.is_some() || self.json {
             refuse("kafka-topics.sh flags cannot be used with a subcommand or --json; see `ottla topics --help`", 1)
@@ -160,7 +160,7 @@ impl KafkaTopicFlags {
     async fn act(&self, env: &Env, client: &ClientArgs) -> Result<String, String> {
         let (connector, bootstrap) = client.read(env)?;
         let plan = self.plan()?;
-        let entry = Entry::find(&connector, &bootstrap, KAFKAS_WAIT).await?;
+        let entry = Entry::find(&connector, &bootstrap, KAFKA_TOOL_TIMEOUT).await?;
         if self.action.create {
             let warnings = preview(&entry.client, &[PlannedChange::CreateTopic(plan.clone())]).await;
             let created = entry.create_topic(&plan, self.if_not_exists).await?;
@@ -260,7 +260,7 @@ pub(super) struct ClusterIdArgs {
 
 impl ClusterIdArgs {
     pub(super) fn run(&self) -> ExitCode {
-        print_response(&self.client, KAFKAS_WAIT, async |_, entry| {
+        print_response(&self.client, KAFKA_TOOL_TIMEOUT, async |_, entry| {
             let id = entry.cluster_id().await?;
             Ok(if self.json { serde_json::json!({"cluster_id": id}).to_string() } else { format!("Cluster ID: {id}") })
         })

@@ -5,11 +5,11 @@ use std::process::ExitCode;
 use clap::{Args, Subcommand};
 
 use super::client::{ClientArgs, run_command};
-use super::output::{confirm, print_json, print_table, warn_of_silent};
+use super::output::{confirm, print_json, print_table, warn_unresponsive};
 use super::{print_error, print_line};
 use ottla_base::ids::ProducerId;
-use ottla_base::phrases::{counted, grouped, printable, time_span};
-use ottla_client::diagnostics::{OpenTransactions, UnendedTransaction};
+use ottla_base::phrases::{counted, format_duration, grouped, printable};
+use ottla_client::diagnostics::{OngoingTransaction, OpenTransactions};
 use ottla_client::{ClientError, KafkaClient};
 
 /// List open transactions and the groups they block, or abort a hanging transaction.
@@ -75,7 +75,7 @@ impl TransactionsArgs {
         }
         let found = client.open_transactions(Some(&topics[..]).filter(|topics| !topics.is_empty())).await;
         let found = found.map_err(explained)?;
-        warn_of_silent(&found.silent);
+        warn_unresponsive(&found.silent);
         if self.json {
             print_json(&found)
         } else {
@@ -86,13 +86,19 @@ impl TransactionsArgs {
 
     async fn abort(&self, client: &KafkaClient, producer_id: ProducerId, yes: bool) -> Result<(), String> {
         let found = client.open_transactions(None).await.map_err(explained)?;
-        warn_of_silent(&found.silent);
+        warn_unresponsive(&found.silent);
         let hanging = found.hanging(producer_id)?;
         if !self.json {
             print_line(format_args!("{hanging}.\n"));
             let rows = hanging.partitions.iter().map(|write| {
                 let [first, end] = [write.first_offset, write.end].map(|offset| offset.to_string());
-                vec![write.topic.clone(), write.partition.to_string(), first, end, time_span(write.idle_ms) + " ago"]
+                vec![
+                    write.topic.clone(),
+                    write.partition.to_string(),
+                    first,
+                    end,
+                    format_duration(write.idle_ms) + " ago",
+                ]
             });
             print_table(&["TOPIC", "PARTITION", "FIRST OFFSET", "END", "LAST WRITE"], rows);
             print_line("\nAfter the abort, read_committed consumers resume and skip the transaction's records.");
@@ -143,14 +149,14 @@ fn print_transactions(found: &OpenTransactions) {
     }
 }
 
-fn row(transaction: &UnendedTransaction) -> Vec<String> {
+fn row(transaction: &OngoingTransaction) -> Vec<String> {
     let groups = Vec::from_iter(transaction.waiting_groups.iter().map(String::as_str)).join(", ");
     vec![
         transaction.transactional_id.clone().unwrap_or_else(|| "-".into()),
         transaction.producer_id.to_string(),
         transaction.state.clone(),
-        time_span(transaction.age_ms),
-        transaction.timeout_ms.map_or("-".into(), time_span),
+        format_duration(transaction.age_ms),
+        transaction.timeout_ms.map_or("-".into(), format_duration),
         grouped(transaction.held_offsets()),
         transaction.places(),
         if groups.is_empty() { "-".into() } else { groups },

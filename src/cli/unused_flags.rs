@@ -11,7 +11,7 @@ use super::{Cli, Command};
 const CONNECTION: &str = "bootstrap-server command-config profile";
 const COLUMNS: &str = "timestamps offsets headers keys";
 const NO_COLUMNS: &str = "!timestamps !offsets !headers !keys";
-const OF_QUOTAS: &str = "!topic !broker !cluster !group";
+const QUOTA_FLAGS: &str = "!topic !broker !cluster !group";
 const PARTITION_FILTERS: &str =
     "under-replicated-partitions unavailable-partitions under-min-isr-partitions at-min-isr-partitions";
 
@@ -25,8 +25,8 @@ const UNUSED: &[(&str, &str, &str)] = &[
     ("balance", "json", "all-moves"),
     ("cluster-mirrors", "failed", "partitions"),
     ("cluster-mirrors", "json", "partitions"),
-    ("configs", OF_QUOTAS, "changed"),
-    ("configs describe", OF_QUOTAS, "changed"),
+    ("configs", QUOTA_FLAGS, "changed"),
+    ("configs describe", QUOTA_FLAGS, "changed"),
     ("configs set", "", "changed"),
     ("configs delete", "", "changed"),
     ("consume", "json", COLUMNS),
@@ -74,7 +74,7 @@ const FOR_ENCRYPTED: [(&str, &str, &str, &str); 3] = [
 ];
 
 /// Warns about the flags of a parsed command line that are in [`UNUSED`] or [`FOR_ENCRYPTED`].
-pub(super) fn warn_of_unused(mut matches: &ArgMatches) {
+pub(super) fn warn_unused_flags(mut matches: &ArgMatches) {
     let mut path = Vec::new();
     while let Some((name, below)) = matches.subcommand() {
         path.push(name);
@@ -83,14 +83,14 @@ pub(super) fn warn_of_unused(mut matches: &ArgMatches) {
     let path = path.join(" ");
     for &(command, condition, flags) in UNUSED {
         if command == path && holds(matches, condition) {
-            warn_of_given(matches, flags, &context(command, condition));
+            warn_given_flags(matches, flags, &context(command, condition));
         }
     }
     for (command, condition, id, flags) in FOR_ENCRYPTED {
         if command == path && holds(matches, condition) {
             let directories: Vec<PathBuf> = matches.get_many::<PathBuf>(id).into_iter().flatten().cloned().collect();
             if !ottla_offline::is_encrypted(&directories) {
-                warn_of_given(matches, flags, "because no encrypted data was found");
+                warn_given_flags(matches, flags, "because no encrypted data was found");
             }
         }
     }
@@ -99,7 +99,7 @@ pub(super) fn warn_of_unused(mut matches: &ArgMatches) {
 /// Handles the broker's flags, which are accepted before and after any of its commands, although some commands read no
 /// broker settings. If such a command is a client, a `--config` file that specifies a cluster is used as its client
 /// properties file.
-pub(super) fn settle_broker_flags(cli: &Cli) {
+pub(super) fn resolve_broker_flags(cli: &Cli) {
     let client = match &cli.command {
         Some(Command::Redrive(redrive)) => Some(&redrive.client),
         Some(Command::Schemas(schemas)) => Some(&schemas.access.client),
@@ -136,7 +136,7 @@ fn is_given(matches: &ArgMatches, id: &str) -> bool {
     matches.value_source(&id.replace('-', "_")) == Some(ValueSource::CommandLine)
 }
 
-fn warn_of_given(matches: &ArgMatches, flags: &str, context: &str) {
+fn warn_given_flags(matches: &ArgMatches, flags: &str, context: &str) {
     for flag in flags.split(' ') {
         let (name, id) = flag.split_once('=').unwrap_or((flag, flag));
         if is_given(matches, id) {

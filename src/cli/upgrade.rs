@@ -32,7 +32,7 @@ Examples:
   ottla upgrade finalize")]
 pub(super) struct UpgradeArgs {
     #[command(subcommand)]
-    verb: Option<UpgradeVerb>,
+    verb: Option<UpgradeSubcommand>,
 
     /// Print the status as one line of JSON
     #[arg(long, global = true)]
@@ -43,7 +43,7 @@ pub(super) struct UpgradeArgs {
 }
 
 #[derive(Subcommand)]
-enum UpgradeVerb {
+enum UpgradeSubcommand {
     /// Show each node's version, feature level and capabilities, and whether a rollback is possible (the default)
     Status,
     /// Raise ottla.version to the latest level. No node can roll back afterwards
@@ -63,8 +63,8 @@ impl UpgradeArgs {
                 false => error.into(),
             })?;
             let outcome = match self.verb {
-                None | Some(UpgradeVerb::Status) => None,
-                Some(UpgradeVerb::Finalize { dry_run }) => Some(finalize(&client, &mut status, dry_run).await?),
+                None | Some(UpgradeSubcommand::Status) => None,
+                Some(UpgradeSubcommand::Finalize { dry_run }) => Some(finalize(&client, &mut status, dry_run).await?),
             };
             match outcome {
                 _ if self.json => print_json(&status),

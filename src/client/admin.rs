@@ -48,14 +48,14 @@ use ottla_base::ids::{Offset, PartitionIndex};
 pub use cluster::{BrokerDescription, ClusterDescription, PartitionDescription, ReplicationHealth, TopicDescription};
 pub use commits::{StoredCommit, StoredCommits};
 pub use configs::{ConfigChange, ConfigDescription, ConfigResource, ConfigSource, ConfigValue, ListChange};
-pub use group_offsets::{KeptOffset, PartitionCodes};
-pub use groups::{GroupFamily, GroupListing, GroupMembership, MemberDescription};
+pub use group_offsets::{GroupPartitionOffset, PartitionCodes};
+pub use groups::{GroupListing, GroupMembership, ListedGroupType, MemberDescription};
 pub use nodes::QuorumDescription;
 pub use producers::{CoordinatedTransaction, PartitionProducer};
-pub use quotas::{QuotaKind, QuotaOwner, QuotaRates};
+pub use quotas::{ClientQuotaEntity, QuotaEntityType, QuotaRates};
 pub use users::{UserChange, UserDescription};
 
-const PARTITIONS_A_PAGE: i32 = 2000;
+const PARTITIONS_PER_PAGE: i32 = 2000;
 /// Codes in DescribeConfigs and AlterConfigs: the topic resource type, and the config source of a default value.
 const TOPIC: i8 = 2;
 const DEFAULT_SOURCE: i8 = 5;
@@ -104,7 +104,7 @@ impl KafkaClient {
     pub async fn metadata(&self, topics: Option<&[&str]>) -> Result<MetadataResponse, ClientError> {
         let response = self.call(Destination::Any, METADATA_VERSIONS, &metadata_request(topics), Ok).await?;
         if let Some(cache) = &self.cache {
-            cache.revise(&response);
+            cache.invalidate_stale(&response);
         }
         Ok(response)
     }
@@ -194,7 +194,7 @@ impl KafkaClient {
         let names = topics.iter().map(|name| TopicRequest::default().with_name(text(name).into())).collect();
         let mut request = DescribeTopicPartitionsRequest::default()
             .with_topics(names)
-            .with_response_partition_limit(PARTITIONS_A_PAGE);
+            .with_response_partition_limit(PARTITIONS_PER_PAGE);
         let mut found: Vec<DescribeTopicPartitionsResponseTopic> = Vec::new();
         loop {
             let page = self.call(Destination::Any, 0..=0, &request, |page| {

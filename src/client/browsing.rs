@@ -10,8 +10,8 @@ use kafka_protocol::messages::{DescribeConfigsRequest, FetchRequest};
 use crate::client::KafkaClient;
 use crate::error::{ClientError, Refusal};
 use crate::fetcher::{
-    CONSUMER, FETCH_BYTES, FETCH_VERSIONS, FetchedBatches, THROTTLED_TIME_MAX, Visible, fetched, starved,
-    stored_batches, throttle_time,
+    CONSUMER, FETCH_BYTES, FETCH_VERSIONS, FetchedBatches, IsolationLevel, THROTTLED_TIME_MAX, fetched, stored_batches,
+    throttle_time, throttle_timeout_error,
 };
 use crate::leaders::{PartitionName, by_topic};
 use crate::routes::Destination;
@@ -22,7 +22,7 @@ use ottla_base::ids::{Offset, PartitionIndex};
 const RESPONSE_BYTES: i32 = 4 * FETCH_BYTES;
 /// The resource type of a group in DescribeConfigs.
 const GROUP: i8 = 32;
-const GROUPS_A_REQUEST: usize = 1000;
+const GROUPS_PER_REQUEST: usize = 1000;
 
 impl KafkaClient {
     /// Fetches committed data from the given partitions, each from an offset and up to a byte limit, with one request
@@ -34,7 +34,7 @@ impl KafkaClient {
         wanted: &BTreeMap<PartitionIndex, (Offset, i32)>,
     ) -> BTreeMap<PartitionIndex, Result<Option<FetchedBatches>, ClientError>> {
         let wanted = wanted.iter().map(|(partition, from)| (PartitionName::new(topic, *partition), *from)).collect();
-        let fetched = self.fetch_many(&wanted, Visible::Committed, RESPONSE_BYTES).await;
+        let fetched = self.fetch_many(&wanted, IsolationLevel::Committed, RESPONSE_BYTES).await;
         fetched.into_iter().map(|(name, result)| (name.partition, result)).collect()
     }
 
@@ -43,7 +43,7 @@ impl KafkaClient {
     pub async fn fetch_many(
         &self,
         wanted: &BTreeMap<PartitionName, (Offset, i32)>,
-        visible: Visible,
+        visible: IsolationLevel,
         response_bytes: i32,
     ) -> BTreeMap<PartitionName, Result<Option<FetchedBatches>, ClientError>> {
         let request = |names: &[PartitionName]| {
@@ -74,7 +74,7 @@ impl KafkaClient {
             for (name, outcome) in self.query_leaders(std::mem::take(&mut due), FETCH_VERSIONS, &request, read).await {
                 match outcome.result {
                     Ok(Err(_)) if self.env().now() > began + THROTTLED_TIME_MAX => {
-                        drop(results.insert(name, Err(starved())))
+                        drop(results.insert(name, Err(throttle_timeout_error())))
                     }
                     Ok(Err(throttle_time)) => {
                         pause = pause.max(throttle_time);
@@ -96,7 +96,7 @@ impl KafkaClient {
         let mut groups = self.list_groups().await?;
         let mut topics = BTreeMap::<_, Vec<_>>::new();
         groups.retain(|group| group.protocol_type == "share");
-        for groups in groups.chunks(GROUPS_A_REQUEST) {
+        for groups in groups.chunks(GROUPS_PER_REQUEST) {
             let resources = groups.iter().map(|group| {
                 let requested = DescribeConfigsResource::default().with_resource_type(GROUP);
                 let keys = vec![text("errors.deadletterqueue.topic.name")];

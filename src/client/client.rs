@@ -13,7 +13,7 @@ use crate::network::NetworkTransport;
 use crate::retry::{RetryPolicy, is_retriable};
 use crate::routes::{Destination, Routes};
 use crate::transport::Transport;
-use crate::versions::{Negotiator, Versions};
+use crate::versions::{VersionNegotiator, Versions};
 use ottla_admin::framing::ADMIN_API;
 use ottla_base::env::Env;
 use ottla_peer::{Address, Connector};
@@ -24,7 +24,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// A client of one Kafka cluster. Cheap to clone; clones share their connections and their metadata.
 #[derive(Clone)]
 pub struct KafkaClient {
-    pub(crate) negotiator: Arc<Negotiator>,
+    pub(crate) negotiator: Arc<VersionNegotiator>,
     pub(crate) routes: Arc<dyn Routes>,
     /// The same object as `routes`, if the client learns its routes from Metadata responses.
     pub(crate) cache: Option<Arc<MetadataCache>>,
@@ -53,7 +53,7 @@ impl KafkaClient {
 
     /// As [`KafkaClient::new`], over any transport.
     pub fn over(transport: impl Transport + 'static, bootstrap: Vec<BrokerAddress>) -> KafkaClient {
-        let negotiator = Arc::new(Negotiator::new(Box::new(transport)));
+        let negotiator = Arc::new(VersionNegotiator::new(Box::new(transport)));
         let routes = Arc::new(MetadataCache::new(Arc::clone(&negotiator), bootstrap));
         let cache = Some(Arc::clone(&routes));
         KafkaClient { negotiator, routes, cache, retries: RetryPolicy::DEFAULT, request_timeout: REQUEST_TIMEOUT }
@@ -62,7 +62,7 @@ impl KafkaClient {
     /// A client over the network that sends no Metadata requests of its own, because `routes` knows the cluster. With a
     /// [`BrokerAddress`] as its routes, it sends every request to that broker.
     pub fn routed_by(routes: impl Routes + 'static, connector: Connector, client_id: &str) -> KafkaClient {
-        let negotiator = Arc::new(Negotiator::new(Box::new(NetworkTransport::new(connector, client_id))));
+        let negotiator = Arc::new(VersionNegotiator::new(Box::new(NetworkTransport::new(connector, client_id))));
         let routes = Arc::new(routes);
         KafkaClient { negotiator, routes, cache: None, retries: RetryPolicy::DEFAULT, request_timeout: REQUEST_TIMEOUT }
     }

@@ -9,7 +9,7 @@ use kafka_protocol::protocol::StrBytes;
 use ottla_admin::framing::ADMIN_API;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, PartitionIndex};
-use ottla_peer::{Address, PeerFailed};
+use ottla_peer::{Address, PeerRequestError};
 use ottla_wire::schema;
 
 /// A broker that a request can be sent to.
@@ -38,7 +38,7 @@ pub enum ClientError {
     /// Fresh metadata does not have the partition. Never retried.
     NoSuchPartition { topic: String, partition: PartitionIndex },
     /// The connection failed or the request timed out; `failure` says whether it may have taken effect.
-    NoResponse { broker: BrokerAddress, api: i16, failure: PeerFailed },
+    NoResponse { broker: BrokerAddress, api: i16, failure: PeerRequestError },
     /// The broker supports none of the `wanted` versions. `served` is `None` if it does not support the API at all.
     NoCommonVersion {
         broker: BrokerAddress,

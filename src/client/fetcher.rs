@@ -38,7 +38,7 @@ pub const LATEST: i64 = -1;
 
 /// The isolation level of a fetch, with its protocol code.
 #[derive(Clone, Copy, Debug)]
-pub enum Visible {
+pub enum IsolationLevel {
     /// `read_uncommitted`: everything below the high watermark.
     Everything = 0,
     /// `read_committed`: everything below the first open transaction.
@@ -57,7 +57,7 @@ pub struct FetchSize {
 pub struct FetchedBatches {
     /// The batches as stored, including markers and aborted records. The last batch may be truncated.
     pub records: Bytes,
-    /// Producer and first offset of the aborted transactions; empty for [`Visible::Everything`].
+    /// Producer and first offset of the aborted transactions; empty for [`IsolationLevel::Everything`].
     pub aborted: Vec<(ProducerId, Offset)>,
     /// From the last stable offset to the high watermark.
     pub unstable: Range<Offset>,
@@ -106,7 +106,7 @@ impl KafkaClient {
         topic: &str,
         partition: PartitionIndex,
         from: Offset,
-        visible: Visible,
+        visible: IsolationLevel,
     ) -> Result<Option<FetchedBatches>, ClientError> {
         let size = FetchSize { bytes: FETCH_BYTES, wait: FETCH_WAIT };
         fetch_within(self, &PartitionName::new(topic, partition), from, visible, size).await
@@ -117,7 +117,7 @@ impl KafkaClient {
         &self,
         leader: BrokerAddress,
         offsets: &BTreeMap<PartitionName, Offset>,
-        visible: Visible,
+        visible: IsolationLevel,
         response_bytes: i32,
     ) -> Vec<(PartitionName, Result<Option<FetchedBatches>, ClientError>)> {
         let mut names: Vec<_> = offsets.keys().cloned().collect();
@@ -161,7 +161,7 @@ impl KafkaClient {
     pub async fn offsets_at(
         &self,
         times: &BTreeMap<PartitionName, WallMillis>,
-        visible: Visible,
+        visible: IsolationLevel,
     ) -> BTreeMap<PartitionName, Result<Offset, ClientError>> {
         let request = |names: &[PartitionName]| {
             let partition = |name: &PartitionName| {
@@ -192,7 +192,7 @@ impl KafkaClient {
         let requested = ListOffsetsTopic::default().with_name(text(topic).into()).with_partitions(vec![requested]);
         let request = ListOffsetsRequest::default()
             .with_replica_id(CONSUMER)
-            .with_isolation_level(Visible::Committed as i8)
+            .with_isolation_level(IsolationLevel::Committed as i8)
             .with_topics(vec![requested]);
         let listed = self.call(Destination::Leader(topic, partition), 2..=9, &request, |response| {
             let subject = format_args!("{topic}-{partition}");
@@ -209,7 +209,7 @@ pub async fn fetch_within(
     client: &KafkaClient,
     name: &PartitionName,
     from: Offset,
-    visible: Visible,
+    visible: IsolationLevel,
     size: FetchSize,
 ) -> Result<Option<FetchedBatches>, ClientError> {
     let topic = name.topic.as_str();
@@ -238,7 +238,7 @@ pub async fn fetch_within(
     loop {
         match client.call(Destination::Leader(topic, partition), FETCH_VERSIONS, &request, read).await? {
             Ok(fetched) => return Ok(fetched),
-            Err(_) if client.env().now() > began + THROTTLED_TIME_MAX => return Err(starved()),
+            Err(_) if client.env().now() > began + THROTTLED_TIME_MAX => return Err(throttle_timeout_error()),
             Err(throttle_time) => client.env().sleep(throttle_time).await,
         }
     }
@@ -257,7 +257,7 @@ pub(crate) fn throttle_time(response: &FetchResponse) -> Option<Duration> {
 }
 
 /// The error after [`THROTTLED_TIME_MAX`] without records.
-pub(crate) fn starved() -> ClientError {
+pub(crate) fn throttle_timeout_error() -> ClientError {
     let why = "the consumer_byte_rate quota has blocked all fetches for five minutes; increase the quota".into();
     ClientError::Unavailable { code: ErrorCode::ThrottlingQuotaExceeded, why }
 }

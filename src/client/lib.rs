@@ -52,31 +52,31 @@ pub use admin::{
     GroupListing, GroupMembership, MemberDescription, NewPartitions, PartitionDescription, TopicDescription, TopicPlan,
     TopicSetting, TopicSize, UserChange, UserDescription,
 };
+pub use admin::{ClientQuotaEntity, QuotaEntityType, QuotaRates, ReplicationHealth};
 pub use admin::{CoordinatedTransaction, PartitionProducer, StoredCommit, StoredCommits};
-pub use admin::{GroupFamily, KeptOffset, ListChange, PartitionCodes, QuorumDescription};
-pub use admin::{QuotaKind, QuotaOwner, QuotaRates, ReplicationHealth};
+pub use admin::{GroupPartitionOffset, ListChange, ListedGroupType, PartitionCodes, QuorumDescription};
 pub use client::{KafkaClient, client_blocking, prefer_broker};
 pub use consumer::{
-    ConsumedRecord, ConsumerReading, GroupConsumer, GroupConsumerSettings, GroupPosition, ResetPolicy, SeekTarget,
-    TopicInterest, matching_within, take_within,
+    ConsumedRecord, ConsumerPoll, GroupConsumer, GroupConsumerSettings, GroupPosition, OffsetResetPolicy, SeekTarget,
+    TopicSubscription, matching_within, take_within,
 };
 pub use error::{BrokerAddress, ClientError, Refusal};
-pub use fetcher::{EARLIEST, FetchSize, FetchedBatches, LATEST, Visible, fetch_within};
+pub use fetcher::{EARLIEST, FetchSize, FetchedBatches, IsolationLevel, LATEST, fetch_within};
 pub use leaders::PartitionName;
 pub use login::connector;
 pub use metadata::check_auto_created;
 pub use network::NetworkTransport;
 pub use offsets::CommittedOffset;
-pub use ottla_peer::{Address, Connector, PeerFailed};
+pub use ottla_peer::{Address, Connector, PeerRequestError};
 pub use placement::partition_of;
 pub use producer::{
-    AcknowledgedBatch, IdempotentProducer, ProducerNumbering, is_fault_of_records, produce_request, produced_offset,
+    AcknowledgedBatch, IdempotentProducer, ProducerSequencer, is_record_error, produce_request, produced_offset,
 };
 pub use recent_errors::{take_denial, take_retriable_error};
 pub use retry::{Backoff, RetryPolicy, is_retriable};
 pub use routes::{CoordinatorType, Destination, Routes};
 pub use text::text;
-pub use topic_reader::{FetchedRun, ReadRange, ReaderChanges, TopicReader};
+pub use topic_reader::{FetchedRun, ReadRange, TopicReader, TopicReaderEvent};
 pub use transactions::{TransactionalProducer, end_of_epoch, stable_offset};
 pub use transport::{EncodedRequest, Transport};
 pub use versions::Versions;

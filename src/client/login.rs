@@ -13,10 +13,10 @@ pub fn connector(env: &Env, settings: &ClientSettings) -> Result<Connector, Stri
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_config::Machine;
+    use ottla_config::ExternalReaders;
 
     fn connector(env: &Env, text: &str) -> Result<Connector, String> {
-        super::connector(env, &ClientSettings::load(text, &[], Machine::reading(None))?)
+        super::connector(env, &ClientSettings::load(text, &[], ExternalReaders::reading(None))?)
     }
 
     #[tokio::test]

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use crate::error::{BrokerAddress, ClientError, Refusal};
 use crate::routes::{CoordinatorType, Destination, Routes};
 use crate::text::text;
-use crate::versions::Negotiator;
+use crate::versions::VersionNegotiator;
 use ottla_base::env::BoxFuture;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, PartitionIndex, check_topic_name};
@@ -31,7 +31,7 @@ const ENTRIES_MAX: usize = 10_000;
 
 /// The leaders and coordinators that the brokers have reported.
 pub(crate) struct MetadataCache {
-    negotiator: Arc<Negotiator>,
+    negotiator: Arc<VersionNegotiator>,
     bootstrap: Vec<BrokerAddress>,
     cached: Mutex<CachedRoutes>,
 }
@@ -74,12 +74,12 @@ impl Routes for MetadataCache {
 }
 
 impl MetadataCache {
-    pub(crate) fn new(negotiator: Arc<Negotiator>, bootstrap: Vec<BrokerAddress>) -> MetadataCache {
+    pub(crate) fn new(negotiator: Arc<VersionNegotiator>, bootstrap: Vec<BrokerAddress>) -> MetadataCache {
         MetadataCache { negotiator, bootstrap, cached: Mutex::default() }
     }
 
     /// Discards the cached routes that `response` contradicts. A deposed leader that is isolated returns no error.
-    pub(crate) fn revise(&self, response: &MetadataResponse) {
+    pub(crate) fn invalidate_stale(&self, response: &MetadataResponse) {
         let mut cached = self.cached.lock();
         let listed: Vec<_> = response.brokers.iter().map(|broker| Some(BrokerId(broker.node_id.0))).collect();
         cached.coordinators.retain(|_, coordinator| listed.contains(&coordinator.id));

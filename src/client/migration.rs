@@ -13,7 +13,7 @@ use crate::error::ClientError;
 use ottla_base::error::ErrorCode;
 use ottla_security::acl::{Acl, EVERYBODY, Operation, PatternType, Permission, ResourceType, WILDCARD};
 
-pub use scope::{AclChoice, MigrationScope, NameChoice};
+pub use scope::{AclSelector, MigrationScope, NameSelector};
 
 /// The pattern that excludes internal topics by default.
 pub const INTERNAL_PATTERN: &str = "__.*";

@@ -1,7 +1,7 @@
 //! Produces batches, either unchanged or with the sequence numbers of an idempotent producer.
 //!
 //! Invariants: every batch is acknowledged by all in-sync replicas. Records are never decoded or recompressed. Within
-//! one epoch, a [`ProducerNumbering`] never uses the same sequence number for two batches that may both be stored.
+//! one epoch, a [`ProducerSequencer`] never uses the same sequence number for two batches that may both be stored.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -28,13 +28,13 @@ const SEQUENCES_MAX: usize = 10_000;
 /// A producer whose batches are stored once, however often they are sent. One batch is in flight at a time.
 pub struct IdempotentProducer {
     client: KafkaClient,
-    numbering: ProducerNumbering,
+    numbering: ProducerSequencer,
 }
 
 /// The state that an idempotent producer keeps between batches. It holds no connection, so it can be used with any
 /// client.
 #[derive(Default)]
-pub struct ProducerNumbering {
+pub struct ProducerSequencer {
     /// `None` before the first batch.
     session: Option<ProducerSession>,
 }
@@ -69,7 +69,7 @@ impl KafkaClient {
 impl IdempotentProducer {
     /// Creates a producer that requests its ID when it sends its first batch.
     pub fn new(client: KafkaClient) -> IdempotentProducer {
-        IdempotentProducer { client, numbering: ProducerNumbering::default() }
+        IdempotentProducer { client, numbering: ProducerSequencer::default() }
     }
 
     /// Stores one batch and returns its offset, or -1 if it is a duplicate whose offset the leader no longer knows.
@@ -81,7 +81,7 @@ impl IdempotentProducer {
     }
 }
 
-impl ProducerNumbering {
+impl ProducerSequencer {
     /// Stores one batch in each of the given partitions, with one request per leader. Every batch gets its own result.
     /// After an error, the batch may or may not be stored, and the producer remains usable. An outer error means that
     /// no batch was stored.
@@ -94,7 +94,7 @@ impl ProducerNumbering {
         let mut outcomes = BTreeMap::new();
         let mut unknown = BTreeMap::new();
         for (name, outcome) in self.send_once(client, topic, batches).await? {
-            if !outcome.is_repeated && outcome.result.as_ref().is_err_and(|error| is_fault_of_sequence(error.code())) {
+            if !outcome.is_repeated && outcome.result.as_ref().is_err_and(|error| is_sequence_error(error.code())) {
                 unknown.insert(name.partition, batches[&name.partition].clone());
             }
             outcomes.insert(name.partition, outcome.result);
@@ -145,7 +145,7 @@ impl ProducerNumbering {
                     // Sequence numbers wrap from `i32::MAX` to 0.
                     *sequence = sequence.wrapping_add(counts[name]) & i32::MAX;
                 }
-                Err(error) => session.is_in_doubt |= outcome.is_repeated || !leaves_sequence(error),
+                Err(error) => session.is_in_doubt |= outcome.is_repeated || !preserves_sequence(error),
             }
         }
         Ok(outcomes)
@@ -178,19 +178,19 @@ impl ProducerSession {
 }
 
 /// True if a batch with this error was not stored, and the leader still expects its sequence number.
-fn leaves_sequence(error: &ClientError) -> bool {
+fn preserves_sequence(error: &ClientError) -> bool {
     matches!(error, ClientError::NoSuchPartition { .. })
         || error.code() == ErrorCode::TopicAuthorizationFailed
-        || is_fault_of_records(error.code())
+        || is_record_error(error.code())
 }
 
 /// True if the leader does not know the producer's last batch, for example because retention has deleted it.
-fn is_fault_of_sequence(code: ErrorCode) -> bool {
+fn is_sequence_error(code: ErrorCode) -> bool {
     matches!(code, ErrorCode::UnknownProducerId | ErrorCode::OutOfOrderSequenceNumber)
 }
 
 /// True if the leader rejected these particular records, and may accept others.
-pub fn is_fault_of_records(code: ErrorCode) -> bool {
+pub fn is_record_error(code: ErrorCode) -> bool {
     matches!(
         code,
         ErrorCode::MessageTooLarge

@@ -25,7 +25,7 @@ use ottla_base::env::{Duplex, Env};
 use ottla_base::error::ErrorCode;
 use ottla_records::{BatchBuilder, BatchHeader, crc_matches};
 use ottla_wire::frame::FrameBuffer;
-use ottla_wire::header::{self, RequestHead};
+use ottla_wire::header::{self, WireRequestHeader};
 use ottla_wire::schema;
 
 /// What the brokers do, and what they were asked. Broker `n` is the host `bn`; the one topic is `t`.
@@ -52,7 +52,7 @@ type SharedCluster = Arc<Mutex<ScriptedCluster>>;
 
 impl ScriptedCluster {
     /// The body of the response; `None` closes the connection.
-    fn respond(&mut self, node: i32, head: &RequestHead, mut body: Bytes) -> Option<BytesMut> {
+    fn respond(&mut self, node: i32, head: &WireRequestHeader, mut body: Bytes) -> Option<BytesMut> {
         let version = head.version;
         let mut out = BytesMut::new();
         let name = schema::api_name(head.api_key).unwrap();

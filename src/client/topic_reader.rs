@@ -18,21 +18,21 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use crate::client::KafkaClient;
-use crate::consumer::TopicInterest;
+use crate::consumer::TopicSubscription;
 use crate::error::{BrokerAddress, ClientError};
-use crate::fetcher::{EARLIEST, FetchedBatches, LATEST, Visible};
+use crate::fetcher::{EARLIEST, FetchedBatches, IsolationLevel, LATEST};
 use crate::leaders::PartitionName;
 use crate::metadata::advertised;
 use crate::retry::{RetryPolicy, is_retriable};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::Offset;
-use ottla_records::{BatchError, BatchHeader, Record, RecordChoice, crc_matches, records, visit_records};
+use ottla_records::{BatchError, BatchHeader, BatchRecordSelection, Record, crc_matches, records, visit_records};
 
 /// The maximum size of one response, across all its partitions.
 const RESPONSE_BYTES: i32 = 4 << 20;
 /// How often topic metadata is refreshed: normally, and while a partition has no leader. Each listed partition adds a
 /// millisecond to the normal interval.
-const WATCH_INTERVAL: Duration = Duration::from_secs(2);
+const METADATA_INTERVAL: Duration = Duration::from_secs(2);
 const REPAIR_INTERVAL: Duration = Duration::from_millis(250);
 /// A partition that keeps failing for longer than this triggers a warning.
 const WARN_AFTER: Duration = Duration::from_secs(3);
@@ -49,7 +49,7 @@ pub struct ReadRange {
 }
 
 /// An event that a reader returns to its caller.
-pub enum ReaderChanges {
+pub enum TopicReaderEvent {
     Records(Vec<FetchedRun>),
     /// A message about records that were missed, or about a partition that the reader is waiting for.
     Warning(String),
@@ -65,22 +65,22 @@ pub struct FetchedRun {
 /// A multi-partition reader. Dropping it cancels its requests.
 pub struct TopicReader {
     client: KafkaClient,
-    visible: Visible,
+    visible: IsolationLevel,
     /// The topics whose newly discovered partitions are read from the start.
-    growth: Option<TopicInterest>,
-    places: BTreeMap<PartitionName, ReadPlace>,
+    growth: Option<TopicSubscription>,
+    places: BTreeMap<PartitionName, PartitionReadState>,
     topic_ids: BTreeMap<String, u128>,
     /// The leaders with a fetch in flight.
     busy: BTreeSet<BrokerAddress>,
     requests: FuturesUnordered<JoinHandle<ReaderReply>>,
     /// When to request metadata next. `None` while a request is in flight.
-    watch_at: Option<Instant>,
+    refresh_at: Option<Instant>,
     has_warned: bool,
     /// Events from the last response that the caller has not taken yet.
-    changes: VecDeque<ReaderChanges>,
+    changes: VecDeque<TopicReaderEvent>,
 }
 
-struct ReadPlace {
+struct PartitionReadState {
     range: ReadRange,
     leader: Option<BrokerAddress>,
     /// When the partition started failing, and the last error.
@@ -118,7 +118,9 @@ impl FetchedRun {
             let held =
                 if header.records_count <= HELD_RECORDS_MAX { records(batch) } else { Err(BatchError::TooLarge) };
             let broken_off = match held {
-                Err(BatchError::TooLarge) => visit_records(batch, &RecordChoice::since(0), |record| chosen(&record)),
+                Err(BatchError::TooLarge) => {
+                    visit_records(batch, &BatchRecordSelection::since(0), |record| chosen(&record))
+                }
                 held => held.map(|held| held.iter().try_for_each(chosen).break_value()),
             };
             if let Some(outcome) = broken_off.map_err(unreadable)? {
@@ -134,20 +136,20 @@ impl TopicReader {
     /// later.
     pub fn new(
         client: &KafkaClient,
-        visible: Visible,
+        visible: IsolationLevel,
         ranges: BTreeMap<PartitionName, ReadRange>,
-        growth: Option<TopicInterest>,
+        growth: Option<TopicSubscription>,
     ) -> TopicReader {
         let unread = ranges.into_iter().filter(|(_, range)| !range.is_read());
         TopicReader {
             client: client.with_retries(RetryPolicy::NEVER),
             visible,
             growth,
-            places: unread.map(|(name, range)| (name, ReadPlace::new(range))).collect(),
+            places: unread.map(|(name, range)| (name, PartitionReadState::new(range))).collect(),
             topic_ids: BTreeMap::new(),
             busy: BTreeSet::new(),
             requests: FuturesUnordered::new(),
-            watch_at: Some(client.env().now()),
+            refresh_at: Some(client.env().now()),
             has_warned: false,
             changes: VecDeque::new(),
         }
@@ -155,7 +157,7 @@ impl TopicReader {
 
     /// Waits for the next event. Returns `None` when every range has been read. Only non-retriable errors are returned.
     /// The call is cancel safe at any await.
-    pub async fn news(&mut self) -> Result<Option<ReaderChanges>, ClientError> {
+    pub async fn news(&mut self) -> Result<Option<TopicReaderEvent>, ClientError> {
         loop {
             self.start_requests();
             if !self.changes.is_empty() || (self.places.is_empty() && self.growth.is_none()) {
@@ -165,10 +167,10 @@ impl TopicReader {
             let reply = tokio::select! {
                 biased;
                 Some(reply) = self.requests.next() => reply,
-                () = env.sleep_until(self.watch_at.unwrap_or_else(|| env.now() + WATCH_INTERVAL)) => continue,
+                () = env.sleep_until(self.refresh_at.unwrap_or_else(|| env.now() + METADATA_INTERVAL)) => continue,
             };
             match reply.map_err(|error| ClientError::Invalid(error.to_string()))? {
-                ReaderReply::Metadata(response) => self.watched(response)?,
+                ReaderReply::Metadata(response) => self.apply_metadata(response)?,
                 ReaderReply::Fetch(leader, replies) => self.fetched(&leader, replies)?,
             }
         }
@@ -194,8 +196,8 @@ impl TopicReader {
 
     fn start_requests(&mut self) {
         let env = self.client.env();
-        if self.watch_at.take_if(|at| *at <= env.now()).is_some() {
-            let read = || TopicInterest::Listed(self.places.keys().map(|name| name.topic.clone()).collect());
+        if self.refresh_at.take_if(|at| *at <= env.now()).is_some() {
+            let read = || TopicSubscription::Listed(self.places.keys().map(|name| name.topic.clone()).collect());
             let client = self.client.clone();
             let topics = self.growth.clone().unwrap_or_else(read);
             let watch = async move { client.metadata(topics.names().as_deref()).await.map(Box::new) };
@@ -222,7 +224,8 @@ impl TopicReader {
         let mut runs = Vec::new();
         let now = self.client.env().now();
         for (name, from, reply) in replies {
-            let is_current = |place: &&mut ReadPlace| place.range.next == from && place.leader.as_ref() == Some(leader);
+            let is_current =
+                |place: &&mut PartitionReadState| place.range.next == from && place.leader.as_ref() == Some(leader);
             let Some(place) = self.places.get_mut(&name).filter(is_current) else { continue };
             match reply {
                 Ok(PartitionReply::Batches(found)) => {
@@ -242,13 +245,14 @@ impl TopicReader {
                     if offset < from && place.range.end.is_some() {
                         return Err(ClientError::Unavailable { code: ErrorCode::OffsetOutOfRange, why });
                     } else if from > 0 && offset != from {
-                        self.changes.push_back(ReaderChanges::Warning(format!("{why}; continuing at offset {offset}")));
+                        self.changes
+                            .push_back(TopicReaderEvent::Warning(format!("{why}; continuing at offset {offset}")));
                     }
                     place.range.next = offset;
                 }
                 Err(error) if is_retriable(error.code()) => {
                     place.fail(now, error);
-                    self.watch_at = self.watch_at.map(|at| at.min(now + REPAIR_INTERVAL));
+                    self.refresh_at = self.refresh_at.map(|at| at.min(now + REPAIR_INTERVAL));
                 }
                 Err(error) => return Err(error),
             }
@@ -256,20 +260,20 @@ impl TopicReader {
                 self.places.remove(&name);
             }
         }
-        self.changes.extend((!runs.is_empty()).then_some(ReaderChanges::Records(runs)));
+        self.changes.extend((!runs.is_empty()).then_some(TopicReaderEvent::Records(runs)));
         Ok(())
     }
 
     /// Applies the leaders and new partitions from a Metadata response.
-    fn watched(&mut self, response: Result<Box<MetadataResponse>, ClientError>) -> Result<(), ClientError> {
+    fn apply_metadata(&mut self, response: Result<Box<MetadataResponse>, ClientError>) -> Result<(), ClientError> {
         let now = self.client.env().now();
-        let mut interval = WATCH_INTERVAL;
+        let mut interval = METADATA_INTERVAL;
         match response {
             Ok(response) => {
                 let brokers = response.brokers.iter();
                 let brokers = brokers.map(|it| (it.node_id.0, advertised(it.node_id.0, &it.host, it.port))).collect();
                 for topic in &response.topics {
-                    self.watched_topic(topic, &brokers)?;
+                    self.apply_topic_metadata(topic, &brokers)?;
                     interval += Duration::from_millis(topic.partitions.len() as u64);
                 }
             }
@@ -280,15 +284,15 @@ impl TopicReader {
             Err(error) => return Err(error),
         }
         let is_unled = self.places.values().any(|place| place.leader.is_none());
-        self.watch_at = Some(now + if is_unled { REPAIR_INTERVAL } else { interval });
+        self.refresh_at = Some(now + if is_unled { REPAIR_INTERVAL } else { interval });
         let trouble = self.trouble(WARN_AFTER);
         if !std::mem::replace(&mut self.has_warned, trouble.is_some()) {
-            self.changes.extend(trouble.map(|why| ReaderChanges::Warning(format!("{why}; retrying"))));
+            self.changes.extend(trouble.map(|why| TopicReaderEvent::Warning(format!("{why}; retrying"))));
         }
         Ok(())
     }
 
-    fn watched_topic(
+    fn apply_topic_metadata(
         &mut self,
         topic: &MetadataResponseTopic,
         brokers: &BTreeMap<i32, BrokerAddress>,
@@ -314,14 +318,15 @@ impl TopicReader {
             return Err(deleted());
         } else if is_new {
             self.places.retain(|place, _| place.topic != name || (place.partition as usize) < topic.partitions.len());
-            self.places.range_mut(all.clone()).for_each(|(_, place)| *place = ReadPlace::new(ReadRange::ALL));
-            self.changes
-                .push_back(ReaderChanges::Warning(format!("topic {name} was recreated; reading from the beginning")));
+            self.places.range_mut(all.clone()).for_each(|(_, place)| *place = PartitionReadState::new(ReadRange::ALL));
+            self.changes.push_back(TopicReaderEvent::Warning(format!(
+                "topic {name} was recreated; reading from the beginning"
+            )));
         }
         for partition in &topic.partitions {
             let name = PartitionName::new(name, partition.partition_index);
             if grows {
-                self.places.entry(name.clone()).or_insert_with(|| ReadPlace::new(ReadRange::ALL));
+                self.places.entry(name.clone()).or_insert_with(|| PartitionReadState::new(ReadRange::ALL));
             }
             self.places.entry(name).and_modify(|place| place.leader = brokers.get(&partition.leader_id.0).cloned());
         }
@@ -347,9 +352,9 @@ impl ReadRange {
     }
 }
 
-impl ReadPlace {
-    fn new(range: ReadRange) -> ReadPlace {
-        ReadPlace { range, leader: None, trouble: None }
+impl PartitionReadState {
+    fn new(range: ReadRange) -> PartitionReadState {
+        PartitionReadState { range, leader: None, trouble: None }
     }
 
     /// Pauses the partition until metadata reports its leader again.
@@ -364,15 +369,15 @@ async fn fetch(
     client: KafkaClient,
     leader: BrokerAddress,
     offsets: BTreeMap<PartitionName, Offset>,
-    visible: Visible,
+    visible: IsolationLevel,
 ) -> ReaderReply {
     let found = client.fetch_from(leader.clone(), &offsets, visible, RESPONSE_BYTES).await;
     let outside = |time| {
         let outside = found.iter().filter(|(_, found)| matches!(found, Ok(None)));
         outside.map(|(name, _)| (name.clone(), time)).collect::<BTreeMap<_, _>>()
     };
-    let starts = client.offsets_at(&outside(EARLIEST), Visible::Everything).await;
-    let ends = client.offsets_at(&outside(LATEST), Visible::Everything).await;
+    let starts = client.offsets_at(&outside(EARLIEST), IsolationLevel::Everything).await;
+    let ends = client.offsets_at(&outside(LATEST), IsolationLevel::Everything).await;
     let replies = found.into_iter().map(|(name, found)| {
         let from = offsets[&name];
         let reply = found.and_then(|found| match found {

@@ -31,7 +31,7 @@ use ottla_base::ids::{LeaderEpoch, Offset, ProducerIdentity};
 use ottla_records::BatchHeader;
 
 /// Retries while the markers of the previous transaction are being written.
-const UNTIL_COMPLETED: RetryPolicy = RetryPolicy {
+const COMPLETION_RETRIES: RetryPolicy = RetryPolicy {
     is_retriable: |code| code == ErrorCode::ConcurrentTransactions,
     backoff_min: Duration::from_millis(1),
     backoff_max: Duration::from_millis(16),
@@ -39,13 +39,13 @@ const UNTIL_COMPLETED: RetryPolicy = RetryPolicy {
     timeout: Duration::from_secs(5),
 };
 /// The retry policy for requests that are safe to repeat.
-const UNTIL_STABLE: RetryPolicy = RetryPolicy {
+const IDEMPOTENT_RETRIES: RetryPolicy = RetryPolicy {
     is_retriable: |code| {
         is_retriable(code) || matches!(code, ErrorCode::ConcurrentTransactions | ErrorCode::UnstableOffsetCommit)
     },
     backoff_min: Duration::from_millis(10),
     backoff_max: Duration::from_millis(250),
-    ..UNTIL_COMPLETED
+    ..COMPLETION_RETRIES
 };
 
 /// One epoch of a transactional ID. After an error it must be replaced, which also ends its open transaction.
@@ -63,14 +63,14 @@ impl TransactionalProducer {
         let request = InitProducerIdRequest::default()
             .with_transactional_id(Some(text(&id).into()))
             .with_transaction_timeout_ms(i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX));
-        let patient = client.with_retries(UNTIL_STABLE);
+        let patient = client.with_retries(IDEMPOTENT_RETRIES);
         let to = Destination::Coordinator(CoordinatorType::Transaction, &id);
         let begun = patient.call(to, 2..=4, &request, |response| {
             Refusal::check(response.error_code, format_args!("transactional ID {id}"))?;
             Ok(ProducerIdentity { id: response.producer_id.0, epoch: response.producer_epoch })
         });
         let identity = begun.await?;
-        Ok(TransactionalProducer { client: client.with_retries(UNTIL_COMPLETED), id, identity, sequence: None })
+        Ok(TransactionalProducer { client: client.with_retries(COMPLETION_RETRIES), id, identity, sequence: None })
     }
 
     /// Writes `batches`, which are marked as transactional, and commits a group's offset of a topic, atomically.
@@ -178,7 +178,7 @@ pub async fn stable_offset(
     group: &str,
     name: &PartitionName,
 ) -> Result<CommittedOffset, ClientError> {
-    fetch_offset(&client.with_retries(UNTIL_STABLE), group, &name.topic, name.partition, true).await
+    fetch_offset(&client.with_retries(IDEMPOTENT_RETRIES), group, &name.topic, name.partition, true).await
 }
 
 /// Returns the offset at which `epoch` and earlier epochs end in the leader's log, or `None` if the leader does not
@@ -191,7 +191,7 @@ pub async fn end_of_epoch(
     let partition = OffsetForLeaderPartition::default().with_partition(name.partition).with_leader_epoch(epoch);
     let topic = OffsetForLeaderTopic::default().with_topic(text(&name.topic).into()).with_partitions(vec![partition]);
     let request = OffsetForLeaderEpochRequest::default().with_replica_id(CONSUMER).with_topics(vec![topic]);
-    let client = client.with_retries(UNTIL_STABLE);
+    let client = client.with_retries(IDEMPOTENT_RETRIES);
     let to = Destination::Leader(&name.topic, name.partition);
     let found = client.call(to, 3..=4, &request, |response| {
         let found =

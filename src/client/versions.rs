@@ -16,10 +16,10 @@ use parking_lot::Mutex;
 use crate::error::{BrokerAddress, ClientError, RecentErrors, Refusal};
 use crate::text::text;
 use crate::transport::{EncodedRequest, Transport};
-use ottla_admin::framing::{ADMIN_API, INQUIRING_SOFTWARE};
+use ottla_admin::framing::{ADMIN_API, ADMIN_SOFTWARE_NAME};
 use ottla_base::env::{BoxFuture, Env};
 use ottla_base::error::ErrorCode;
-use ottla_peer::{Address, PeerFailed};
+use ottla_peer::{Address, PeerRequestError};
 use ottla_wire::{bridge, guard, schema};
 
 /// The maximum number of brokers whose versions are cached. A full cache is cleared.
@@ -47,18 +47,18 @@ impl From<i16> for Versions {
 }
 
 /// The versions that a broker serves, by API key.
-pub(crate) type ServedVersions = Arc<BTreeMap<i16, RangeInclusive<i16>>>;
+pub(crate) type SupportedApiVersions = Arc<BTreeMap<i16, RangeInclusive<i16>>>;
 
 /// Encodes requests in a version that their broker serves, and decodes the responses.
-pub(crate) struct Negotiator {
+pub(crate) struct VersionNegotiator {
     transport: Box<dyn Transport>,
-    served: Mutex<BTreeMap<Address, ServedVersions>>,
+    served: Mutex<BTreeMap<Address, SupportedApiVersions>>,
     pub(crate) recent_errors: Mutex<RecentErrors>,
 }
 
-impl Negotiator {
-    pub(crate) fn new(transport: Box<dyn Transport>) -> Negotiator {
-        Negotiator { transport, served: Mutex::default(), recent_errors: Mutex::default() }
+impl VersionNegotiator {
+    pub(crate) fn new(transport: Box<dyn Transport>) -> VersionNegotiator {
+        VersionNegotiator { transport, served: Mutex::default(), recent_errors: Mutex::default() }
     }
 
     pub(crate) fn env(&self) -> &Env {
@@ -107,13 +107,13 @@ impl Negotiator {
         &'a self,
         broker: &'a BrokerAddress,
         timeout: Duration,
-    ) -> BoxFuture<'a, Result<ServedVersions, ClientError>> {
+    ) -> BoxFuture<'a, Result<SupportedApiVersions, ClientError>> {
         Box::pin(async move {
             if let Some(served) = self.served.lock().get(&broker.address) {
                 return Ok(Arc::clone(served));
             }
             let request = ApiVersionsRequest::default()
-                .with_client_software_name(text(INQUIRING_SOFTWARE))
+                .with_client_software_name(text(ADMIN_SOFTWARE_NAME))
                 .with_client_software_version(text(env!("CARGO_PKG_VERSION")));
             let mut version = 3;
             let mut body = self.send_encoded(broker, encode(version, &request)?, timeout).await?;
@@ -127,7 +127,7 @@ impl Negotiator {
                 |refusal| ClientError::Refused { broker: broker.clone(), api: ApiVersionsRequest::KEY, refusal };
             Refusal::check(response.error_code, &broker.address).map_err(refused)?;
             let apis = response.api_keys.iter().map(|api| (api.api_key, api.min_version..=api.max_version));
-            let served: ServedVersions = Arc::new(apis.collect());
+            let served: SupportedApiVersions = Arc::new(apis.collect());
             let mut known = self.served.lock();
             if known.len() >= BROKERS_MAX {
                 known.clear();
@@ -141,7 +141,7 @@ impl Negotiator {
     fn negotiate(
         &self,
         broker: &BrokerAddress,
-        served: &ServedVersions,
+        served: &SupportedApiVersions,
         encodable: Encodable,
         wanted: RangeInclusive<i16>,
     ) -> Result<i16, ClientError> {
@@ -204,6 +204,6 @@ fn check_strings(request: EncodedRequest) -> Result<EncodedRequest, ClientError>
 fn decode<Q: Request>(broker: &BrokerAddress, version: i16, body: Bytes) -> Result<Q::Response, ClientError> {
     ottla_peer::decode::<Q>(version, body).map_err(|why| {
         let why = format!("{}: cannot decode the response to API {}: {why}", broker.address, Q::KEY);
-        ClientError::NoResponse { broker: broker.clone(), api: Q::KEY, failure: PeerFailed::Unanswered(why) }
+        ClientError::NoResponse { broker: broker.clone(), api: Q::KEY, failure: PeerRequestError::Unanswered(why) }
     })
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use super::listeners::{self, SecurityProtocol};
-use super::providers::Machine;
+use super::providers::ExternalReaders;
 use super::startup::is_alone;
 use super::table::BrokerSettings;
 use super::typed::Password;
@@ -40,14 +40,14 @@ const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule req
 const MECHANISMS: &str = "sasl.enabled.mechanisms";
 
 /// True for a variable of the image that is not itself a setting.
-pub(super) fn is_own_variable(variable: &str) -> bool {
+pub(super) fn is_image_variable(variable: &str) -> bool {
     let Some(name) = variable.strip_prefix("KAFKA_") else { return false };
     name.starts_with("TLS_") || VARIABLES.contains(&name.strip_suffix("_FILE").unwrap_or(name))
 }
 
 /// A SCRAM user that is created with a new cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct FirstUser {
+pub struct InitialScramUser {
     pub name: String,
     pub password: Password,
     /// Such as `SCRAM-SHA-512`.
@@ -56,10 +56,10 @@ pub struct FirstUser {
 
 /// The configuration derived from the variables.
 #[derive(Default)]
-pub(super) struct Derived {
+pub(super) struct DerivedConfig {
     pub settings: BTreeMap<String, String>,
     pub login_file: Option<String>,
-    pub first_users: Vec<FirstUser>,
+    pub first_users: Vec<InitialScramUser>,
     pub warnings: Vec<String>,
 }
 
@@ -69,10 +69,10 @@ pub(super) fn derive(
     environment: &[(String, String)],
     written: &BTreeMap<String, String>,
     has_login_file: bool,
-    machine: &Machine,
-) -> Result<Derived, String> {
-    if !environment.iter().any(|(name, _)| name.starts_with("KAFKA_CFG_") || is_own_variable(name)) {
-        return Ok(Derived::default());
+    machine: &ExternalReaders,
+) -> Result<DerivedConfig, String> {
+    if !environment.iter().any(|(name, _)| name.starts_with("KAFKA_CFG_") || is_image_variable(name)) {
+        return Ok(DerivedConfig::default());
     }
     let broker = BrokerSettings::read(&|key: &str| written.get(key).cloned());
     let is_set = |key: &str| written.contains_key(key);
@@ -81,7 +81,7 @@ pub(super) fn derive(
     let names = bound.chain(broker.controller_listener_names.iter().map(|name| name.to_uppercase()));
     let protocols = names.filter_map(|name| Some((listeners::protocol_of(&broker, &is_set, &name)?, name)));
     let protocols: BTreeMap<String, SecurityProtocol> = protocols.map(|(protocol, name)| (name, protocol)).collect();
-    let mut image = Image { environment, written, machine, broker, derived: Derived::default() };
+    let mut image = Image { environment, written, machine, broker, derived: DerivedConfig::default() };
     let with = |has: fn(SecurityProtocol) -> bool| -> Vec<&str> {
         protocols.iter().filter(|(_, protocol)| has(**protocol)).map(|(name, _)| name.as_str()).collect()
     };
@@ -95,9 +95,9 @@ type User = (String, String);
 struct Image<'a> {
     environment: &'a [(String, String)],
     written: &'a BTreeMap<String, String>,
-    machine: &'a Machine,
+    machine: &'a ExternalReaders,
     broker: BrokerSettings,
-    derived: Derived,
+    derived: DerivedConfig,
 }
 
 impl Image<'_> {
@@ -270,7 +270,7 @@ impl Image<'_> {
                     let of_node = own.iter().filter(|_| mechanism == own_mechanism);
                     for (name, password) in clients.iter().chain(of_node) {
                         let password = Password::new(password);
-                        self.derived.first_users.push(FirstUser {
+                        self.derived.first_users.push(InitialScramUser {
                             name: name.clone(),
                             password,
                             mechanism: mechanism.into(),
@@ -308,7 +308,7 @@ mod tests {
             ("KAFKA_CFG_SASL_MECHANISM_CONTROLLER_PROTOCOL", "PLAIN"),
         ];
         let env = base.iter().chain(variables).map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        let machine = Machine {
+        let machine = ExternalReaders {
             read_text: Some(|path| Ok(format!("in {}\n", path.display()))),
             is_file: |path| path.starts_with("/opt/bitnami/kafka/config/certs"),
             read_kubernetes: None,

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use super::java_options::JavaOptions;
 use super::listeners::SecurityProtocol;
 use super::properties;
-use super::providers::{Machine, Providers};
+use super::providers::{ExternalReaders, Providers};
 use super::table::{BrokerSettings, broker_row};
 use super::value::trim;
 
@@ -25,7 +25,11 @@ pub struct ClientSettings {
 
 impl ClientSettings {
     /// Reads the text of a file. The error names the setting.
-    pub fn load(text: &str, environment: &[(String, String)], machine: Machine) -> Result<ClientSettings, String> {
+    pub fn load(
+        text: &str,
+        environment: &[(String, String)],
+        machine: ExternalReaders,
+    ) -> Result<ClientSettings, String> {
         let values = security_values(text, environment, machine)?;
         Ok(ClientSettings { java: JavaOptions::of(environment), ..ClientSettings::of(&values)? })
     }
@@ -34,14 +38,14 @@ impl ClientSettings {
     pub fn resolved(
         text: &str,
         environment: &[(String, String)],
-        machine: Machine,
+        machine: ExternalReaders,
     ) -> Result<BTreeMap<String, String>, String> {
         resolve(text, environment, machine, |key| !key.starts_with("config.providers"))
     }
 
     /// True for a key that these settings read.
     pub fn takes(key: &str) -> bool {
-        is_about_security(key)
+        is_security_key(key)
     }
 
     /// Uses the values as they are: placeholders are not resolved, and Java options are ignored.
@@ -60,16 +64,16 @@ impl ClientSettings {
 pub fn security_values(
     text: &str,
     environment: &[(String, String)],
-    machine: Machine,
+    machine: ExternalReaders,
 ) -> Result<BTreeMap<String, String>, String> {
-    resolve(text, environment, machine, is_about_security)
+    resolve(text, environment, machine, is_security_key)
 }
 
 /// The settings of a file that are `wanted`.
 fn resolve(
     text: &str,
     environment: &[(String, String)],
-    machine: Machine,
+    machine: ExternalReaders,
     wanted: fn(&str) -> bool,
 ) -> Result<BTreeMap<String, String>, String> {
     let mut values: BTreeMap<String, String> =
@@ -80,14 +84,14 @@ fn resolve(
     Ok(values)
 }
 
-fn is_about_security(key: &str) -> bool {
+fn is_security_key(key: &str) -> bool {
     ["ssl.", "sasl.", "security."].iter().any(|start| key.starts_with(start))
 }
 
 /// Validates and parses the security settings in `values`. All other settings keep their defaults.
 pub fn security_settings(values: &BTreeMap<String, String>) -> Result<BrokerSettings, String> {
-    for (name, text) in values.iter().filter(|(name, _)| is_about_security(name)) {
+    for (name, text) in values.iter().filter(|(name, _)| is_security_key(name)) {
         broker_row(name).map(|row| row.parse(name, text)).transpose()?;
     }
-    Ok(BrokerSettings::read(&|key: &str| values.get(key).filter(|_| is_about_security(key)).cloned()))
+    Ok(BrokerSettings::read(&|key: &str| values.get(key).filter(|_| is_security_key(key)).cloned()))
 }

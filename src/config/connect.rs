@@ -33,13 +33,13 @@ pub struct ConnectSettings {
 
 /// The clusters that have workers, by name, with the default cluster first.
 pub fn connect_clusters(config: &Config) -> Vec<ConnectSettings> {
-    mentioned(config).into_iter().filter(|cluster| !cluster.urls.is_empty()).collect()
+    configured_clusters(config).into_iter().filter(|cluster| !cluster.urls.is_empty()).collect()
 }
 
 /// The reasons to fail startup.
 pub(super) fn problems(config: &Config) -> Vec<String> {
     let mut problems = Vec::new();
-    for ConnectSettings { name, prefix, urls, .. } in mentioned(config) {
+    for ConnectSettings { name, prefix, urls, .. } in configured_clusters(config) {
         // Without workers, the other settings of the default cluster are harmless. A named cluster without workers is
         // more likely a misspelling.
         if prefix == CONNECT_PREFIX {
@@ -58,7 +58,7 @@ pub(super) fn problems(config: &Config) -> Vec<String> {
 }
 
 /// The default cluster, and every cluster that a setting names.
-fn mentioned(config: &Config) -> Vec<ConnectSettings> {
+fn configured_clusters(config: &Config) -> Vec<ConnectSettings> {
     let layers = config.layers().iter().filter(|layer| layer.source.is_static());
     let values: BTreeMap<&str, &str> = layers
         .flat_map(|layer| &layer.values)

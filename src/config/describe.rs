@@ -10,7 +10,7 @@ use super::table::{BROKER_ROWS, SettingRow, TOPIC_ROWS, broker_row, listener_key
 
 /// One setting in a DescribeConfigs response.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Described {
+pub struct DescribedSetting {
     pub name: String,
     /// The value as Kafka prints it; `None` if it is null or sensitive.
     pub value: Option<String>,
@@ -49,14 +49,14 @@ const NO_DEFAULT: [&str; 4] = ["node.id", "process.roles", "controller.listener.
 impl Config {
     /// This broker's settings as clients see them: Ottla-specific settings are listed only if they are set. Clients
     /// expect a Kafka broker's list, which also shows non-Kafka keys only while they are set.
-    pub fn describe_to_clients(&self) -> Vec<Described> {
+    pub fn describe_to_clients(&self) -> Vec<DescribedSetting> {
         let mut all = self.describe_broker();
         all.retain(|one| !one.name.starts_with("ottla.") || self.is_set(&one.name));
         all
     }
 
     /// Every setting of this broker, and every unknown key that is set.
-    pub fn describe_broker(&self) -> Vec<Described> {
+    pub fn describe_broker(&self) -> Vec<DescribedSetting> {
         let known = |name: &str| BROKER_ROWS.iter().any(|row| row.name == name);
         let set = self.layers().iter().flat_map(|layer| layer.values.keys()).map(String::as_str);
         let others: BTreeSet<&str> = set.filter(|name| !known(name)).collect();
@@ -65,7 +65,7 @@ impl Config {
     }
 
     /// The cluster-wide dynamic settings, as described for resource BROKER with an empty name.
-    pub fn describe_cluster(&self) -> Vec<Described> {
+    pub fn describe_cluster(&self) -> Vec<DescribedSetting> {
         let layer = self.layers().iter().find(|layer| layer.source == SettingSource::ClusterDynamic);
         let values = layer.into_iter().flat_map(|layer| &layer.values);
         let code = SettingSource::ClusterDynamic.code();
@@ -80,7 +80,7 @@ impl Config {
             .collect()
     }
 
-    fn describe_key(&self, name: &str) -> Described {
+    fn describe_key(&self, name: &str) -> DescribedSetting {
         let row = broker_row(name);
         let sensitive = row.is_none_or(SettingRow::sensitive);
         let shown = row.filter(|_| !sensitive);
@@ -97,7 +97,7 @@ impl Config {
             "log.dir" if !self.is_set(name) => default_of(name),
             _ => self.text_or_default(name).map(str::to_owned),
         };
-        Described {
+        DescribedSetting {
             name: name.to_owned(),
             value: shown.and_then(|row| Some(row.printed(&text?))),
             read_only: row.is_none_or(|row| !row.dynamic()),
@@ -119,7 +119,7 @@ impl Config {
             for &key in &chain(name) {
                 let text = match source {
                     SettingSource::Default => default_of(key),
-                    _ => self.text_of_code(key, source.code()),
+                    _ => self.value_from_source(key, source.code()),
                 };
                 if let Some(text) = text {
                     let value = (!sensitive).then_some(text);
@@ -132,7 +132,7 @@ impl Config {
     }
 
     /// Returns a key's value from the highest-precedence layer that has this source code.
-    fn text_of_code(&self, name: &str, code: i8) -> Option<String> {
+    fn value_from_source(&self, name: &str, code: i8) -> Option<String> {
         let mut layers = self.layers().iter().rev().filter(|layer| layer.source.code() == code);
         layers.find_map(|layer| layer.values.get(name)).cloned()
     }
@@ -177,11 +177,11 @@ mod tests {
         Config::load(Sources { file, ..Sources::default() }).unwrap().config
     }
 
-    fn one(all: &[Described], name: &str) -> Described {
+    fn one(all: &[DescribedSetting], name: &str) -> DescribedSetting {
         all.iter().find(|described| described.name == name).unwrap().clone()
     }
 
-    fn synonyms(described: &Described) -> Vec<(&str, Option<&str>, i8)> {
+    fn synonyms(described: &DescribedSetting) -> Vec<(&str, Option<&str>, i8)> {
         let all = described.synonyms.iter();
         all.map(|synonym| (synonym.name.as_str(), synonym.value.as_deref(), synonym.source)).collect()
     }

@@ -63,13 +63,13 @@ impl Config {
         // As in Kafka, Kafka's own settings are accepted with a listener prefix even if that has no effect.
         let is_strict = |name: &str| listener_key(name).is_none_or(|key| key.starts_with("ottla."));
         let fixed = |name: &str| is_strict(name) && broker_row(name).is_some_and(|row| !row.dynamic());
-        refuse_any(values, &fixed, "Cannot update these configs dynamically")?;
+        reject_any(values, &fixed, "Cannot update these configs dynamically")?;
         let secured = "These security configs can be dynamically updated only per-listener using the listener prefix";
-        refuse_any(values, &is_key_or_trust_store, secured)?;
+        reject_any(values, &is_key_or_trust_store, secured)?;
         for (name, text) in values {
             if let Some(row) = broker_row(name) {
                 row.parse(name, text)?;
-                only_static(row, text).map_or(Ok(()), |why| Err(format!("{name} {why}")))?;
+                static_only_reason(row, text).map_or(Ok(()), |why| Err(format!("{name} {why}")))?;
             }
         }
         if scope == DynamicScope::Cluster {
@@ -78,7 +78,7 @@ impl Config {
                 None => listener_key(name).is_some(),
             };
             let why = "Cannot update these configs at default cluster level, broker id must be specified";
-            refuse_any(values, &of_one_broker, why)?;
+            reject_any(values, &of_one_broker, why)?;
         }
         if scope == DynamicScope::Broker {
             startup::misplaced_requests(|key| values.contains_key(key)).into_iter().next().map_or(Ok(()), Err)?;
@@ -167,7 +167,7 @@ fn wrapped(why: &str) -> String {
 /// Unknown keys are kept and described, because a Kafka plugin may use them.
 fn usable(values: &BTreeMap<String, String>, scope: DynamicScope) -> BTreeMap<String, String> {
     let keep = |name: &str, text: &str| match broker_row(name) {
-        Some(row) => fits(row, name, scope) && row.accepts(text) && only_static(row, text).is_none(),
+        Some(row) => fits(row, name, scope) && row.accepts(text) && static_only_reason(row, text).is_none(),
         None => true,
     };
     let kept = values.iter().filter(|(name, text)| keep(name, text));
@@ -176,7 +176,7 @@ fn usable(values: &BTreeMap<String, String>, scope: DynamicScope) -> BTreeMap<St
 
 /// Returns the reason, if any, why a value cannot be set over the network, where the caller could have this node's
 /// files sent anywhere.
-fn only_static(row: &SettingRow, text: &str) -> Option<&'static str> {
+fn static_only_reason(row: &SettingRow, text: &str) -> Option<&'static str> {
     let is_place =
         row.name.starts_with("sasl.oauthbearer.") && [".url", ".file"].iter().any(|end| row.name.ends_with(end));
     if is_place {
@@ -190,12 +190,12 @@ fn only_static(row: &SettingRow, text: &str) -> Option<&'static str> {
 }
 
 /// The per-listener settings that may be set cluster-wide (`DynamicBrokerConfig.CLUSTER_LEVEL_LISTENER_CONFIGS`).
-const OF_ANY_LISTENER: [&str; 3] = ["max.connections", "max.connection.creation.rate", "num.network.threads"];
+const CLUSTER_LISTENER_KEYS: [&str; 3] = ["max.connections", "max.connection.creation.rate", "num.network.threads"];
 
 /// True if the key is allowed in the scope. Per-listener settings are per-broker, except for listener limits.
 fn fits(row: &SettingRow, name: &str, scope: DynamicScope) -> bool {
     if let Some(key) = listener_key(name) {
-        return scope == DynamicScope::Broker || OF_ANY_LISTENER.contains(&key);
+        return scope == DynamicScope::Broker || CLUSTER_LISTENER_KEYS.contains(&key);
     }
     match row.update {
         Update::ClusterWide => scope == DynamicScope::Cluster || name != TOPIC_POLICIES,
@@ -204,7 +204,7 @@ fn fits(row: &SettingRow, name: &str, scope: DynamicScope) -> bool {
     }
 }
 
-fn refuse_any(values: &BTreeMap<String, String>, refused: &dyn Fn(&str) -> bool, why: &str) -> Result<(), String> {
+fn reject_any(values: &BTreeMap<String, String>, refused: &dyn Fn(&str) -> bool, why: &str) -> Result<(), String> {
     let names: Vec<&str> = values.keys().map(String::as_str).filter(|name| refused(name)).collect();
     if names.is_empty() { Ok(()) } else { Err(format!("{why}: [{}]", names.join(", "))) }
 }

@@ -14,7 +14,7 @@ pub fn decode(bytes: &[u8]) -> Result<String, String> {
         [0xFE, 0xFF, rest @ ..] => from_utf16(rest, u16::from_be_bytes)?,
         [0xEF, 0xBB, 0xBF, rest @ ..] => return decode(rest),
         _ => match bytes.iter().position(|&byte| byte == 0) {
-            Some(first) => without_mark(bytes, first)?,
+            Some(first) => decode_without_bom(bytes, first)?,
             None => from_bytes(bytes),
         },
     };
@@ -42,7 +42,7 @@ fn from_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> 
 
 /// Decodes text that contains NUL bytes, the first at index `first`. In UTF-16, one byte of each ASCII character is
 /// NUL.
-fn without_mark(bytes: &[u8], first: usize) -> Result<String, String> {
+fn decode_without_bom(bytes: &[u8], first: usize) -> Result<String, String> {
     let unit = if first % 2 == 1 { u16::from_le_bytes } else { u16::from_be_bytes };
     let is_plain = |c: char| matches!(c, ' '..='~' | '\t' | '\r' | '\n');
     let is_certain = |text: &String| {

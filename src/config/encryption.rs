@@ -8,7 +8,7 @@ use super::table::topic_row;
 impl Config {
     /// True if this node must encrypt the records of topic `name`, given the topic's `overrides`.
     pub fn encrypts(&self, name: &str, overrides: &BTreeMap<String, String>) -> bool {
-        let requested = || topic_row("ottla.encrypt").and_then(|row| self.own_or_inherited(row, overrides));
+        let requested = || topic_row("ottla.encrypt").and_then(|row| self.override_or_inherited(row, overrides));
         (self.is_own_topic(name) && self.broker().root_key_source().is_some())
             || requested().is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
     }

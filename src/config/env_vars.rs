@@ -52,7 +52,7 @@ pub fn cluster_id(environment: &[(String, String)]) -> Option<String> {
 }
 
 /// The cloud provider variables from which the tier can be configured to read its credentials.
-pub(super) fn of_clouds(environment: &[(String, String)]) -> BTreeMap<String, String> {
+pub(super) fn cloud_credentials(environment: &[(String, String)]) -> BTreeMap<String, String> {
     let is_of_a_cloud = |name: &str| ["AWS_", "AZURE_", "GOOGLE_"].iter().any(|prefix| name.starts_with(prefix));
     environment.iter().filter(|(name, value)| is_of_a_cloud(name) && !value.is_empty()).cloned().collect()
 }
@@ -71,7 +71,7 @@ pub fn settings(environment: &[(String, String)]) -> Result<BTreeMap<String, Var
     let mut settings: BTreeMap<String, Variable> = BTreeMap::new();
     let (synonyms, own): (Vec<_>, Vec<_>) = environment.iter().partition(|(name, _)| name.starts_with(SYNONYM));
     for (name, value) in synonyms.into_iter().chain(own) {
-        if let Some(key) = setting_name(name).filter(|_| !is_of_a_service(name, value)) {
+        if let Some(key) = setting_name(name).filter(|_| !is_service_variable(name, value)) {
             let value =
                 properties::value_of(value).map_err(|why| format!("{name}: {why} (backslashes must be doubled)"))?;
             settings.insert(key, Variable { name: name.clone(), value });
@@ -79,7 +79,7 @@ pub fn settings(environment: &[(String, String)]) -> Result<BTreeMap<String, Var
     }
     let said = |key: &str| settings.get(key).filter(|variable| !variable.value.is_empty());
     if let (None, Some(advertised)) = (said("listeners"), said("advertised.listeners")) {
-        let listeners = Variable { name: advertised.name.clone(), value: on_every_interface(&advertised.value) };
+        let listeners = Variable { name: advertised.name.clone(), value: with_wildcard_host(&advertised.value) };
         settings.insert("listeners".to_owned(), listeners);
     }
     Ok(settings)
@@ -111,7 +111,7 @@ const SYNONYM: &str = "KAFKA_CFG_";
 /// `___` for `-`.
 fn setting_name(variable: &str) -> Option<String> {
     let name = variable.strip_prefix(SYNONYM).or_else(|| variable.strip_prefix("KAFKA_"))?;
-    if EXCLUDED.contains(&variable) || bitnami::is_own_variable(variable) {
+    if EXCLUDED.contains(&variable) || bitnami::is_image_variable(variable) {
         return None;
     }
     // The order of these replacements is the image's; it decides what a run of four or more underscores means.
@@ -122,7 +122,7 @@ fn setting_name(variable: &str) -> Option<String> {
 }
 
 /// True for the variables that Kubernetes injects into every pod for a Service whose name begins with `kafka`.
-fn is_of_a_service(variable: &str, value: &str) -> bool {
+fn is_service_variable(variable: &str, value: &str) -> bool {
     let is_numbered = |(_, rest): (&str, &str)| rest.starts_with(|next: char| next.is_ascii_digit());
     variable.ends_with("_SERVICE_HOST")
         || variable.contains("_SERVICE_PORT")
@@ -131,7 +131,7 @@ fn is_of_a_service(variable: &str, value: &str) -> bool {
 }
 
 /// The same listeners with `0.0.0.0` for every host.
-fn on_every_interface(listeners: &str) -> String {
+fn with_wildcard_host(listeners: &str) -> String {
     let replaced = |listener: &str| match (listener.split_once("://"), listener.rsplit_once(':')) {
         (Some((name, _)), Some((_, port))) => format!("{name}://0.0.0.0:{port}"),
         _ => listener.to_owned(),

@@ -5,22 +5,22 @@
 use super::table::TopicSettings;
 
 /// The values of a key that have no effect in Ottla.
-enum Harmless {
+enum NoOpValues {
     Any,
     OneOf(&'static [&'static str]),
     /// Any value if the topic is not tiered; otherwise only a value that sets no limit.
     Untiered,
 }
 
-use Harmless::{Any, OneOf, Untiered};
+use NoOpValues::{Any, OneOf, Untiered};
 
-const OFF: Harmless = OneOf(&["false"]);
+const OFF: NoOpValues = OneOf(&["false"]);
 const TIERING: &str = "set remote.storage.enable=true instead";
 const LOCAL_MS: &str = "set local.retention.ms instead";
 const LOCAL_BYTES: &str = "set local.retention.bytes instead";
 
 /// Each key, with its harmless values and the advice for any other value.
-const OF_VENDORS: [(&str, Harmless, &str); 17] = [
+const VENDOR_KEYS: [(&str, NoOpValues, &str); 17] = [
     ("redpanda.remote.write", OFF, TIERING),
     ("redpanda.remote.read", OFF, TIERING),
     ("redpanda.remote.recovery", OFF, "use `ottla restore-cluster` to restore from tiered storage"),
@@ -49,7 +49,7 @@ const OF_VENDORS: [(&str, Harmless, &str); 17] = [
 ];
 
 /// Kafka 4 rejects these, so they need `ottla.old.request.versions.enable`.
-const OF_KAFKA_3: [(&str, Harmless, &str); 3] = [
+const KAFKA_3_KEYS: [(&str, NoOpValues, &str); 3] = [
     ("message.format.version", Any, ""),
     ("message.downconversion.enable", OneOf(&["true", "false"]), "expected true or false"),
     (
@@ -60,12 +60,12 @@ const OF_KAFKA_3: [(&str, Harmless, &str); 3] = [
 ];
 
 pub(super) fn is_foreign(name: &str) -> bool {
-    OF_VENDORS.iter().chain(&OF_KAFKA_3).any(|(key, ..)| *key == name)
+    VENDOR_KEYS.iter().chain(&KAFKA_3_KEYS).any(|(key, ..)| *key == name)
 }
 
 /// Checks a key that is not Ottla's.
 pub(super) fn check(name: &str, value: &str, topic: &TopicSettings, has_old_clients: bool) -> Result<(), String> {
-    let mut known = OF_VENDORS.iter().chain(OF_KAFKA_3.iter().filter(|_| has_old_clients));
+    let mut known = VENDOR_KEYS.iter().chain(KAFKA_3_KEYS.iter().filter(|_| has_old_clients));
     let (_, harmless, instead) =
         known.find(|(key, ..)| *key == name).ok_or(format!("Unknown topic config name: {name}"))?;
     let is_harmless = match harmless {

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::describe::{Described, Synonym};
+use super::describe::{DescribedSetting, Synonym};
 use super::layers::{Config, SettingSource};
 use super::rules::duration_ms;
 use super::table::{BrokerSettings, GROUP_ROWS, GroupSettings, SettingRow, group_row};
@@ -117,7 +117,7 @@ impl Config {
     }
 
     fn unbounded_group(&self, overrides: &BTreeMap<String, String>) -> GroupSettings {
-        GroupSettings::read(&|name: &str| self.own_or_inherited(group_row(name)?, overrides))
+        GroupSettings::read(&|name: &str| self.override_or_inherited(group_row(name)?, overrides))
     }
 
     /// Validates the complete set of overrides that a group will have. The error is Kafka's message for INVALID_CONFIG.
@@ -179,9 +179,9 @@ impl Config {
     }
 
     /// Describes every setting of a group with these overrides, for DescribeConfigs.
-    pub fn describe_group(&self, overrides: &BTreeMap<String, String>) -> Vec<Described> {
+    pub fn describe_group(&self, overrides: &BTreeMap<String, String>) -> Vec<DescribedSetting> {
         let describe = |row: &'static SettingRow| {
-            let mut described = self.describe_own(row, overrides, SettingSource::Group);
+            let mut described = self.describe_override(row, overrides, SettingSource::Group);
             if row.synonyms.is_empty() {
                 let value = row.default.map(|text| row.printed(text));
                 let source = SettingSource::Default.code();

@@ -14,7 +14,7 @@ const STORES: &[&str] = &["JKS", "PKCS12", "PEM", "JCEKS"];
 const MECHANISMS: &[&str] = &["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER", "GSSAPI"];
 
 /// The supported values of a setting.
-enum Honourable {
+enum SupportedValues {
     /// Built-in classes. A name that begins with a dot is relative to [`SECURITY`].
     Classes(&'static [&'static str]),
     Words(&'static [&'static str]),
@@ -23,9 +23,9 @@ enum Honourable {
     CipherSuites,
 }
 
-use Honourable::{AnyCase, CipherSuites, Classes, Words};
+use SupportedValues::{AnyCase, CipherSuites, Classes, Words};
 
-fn honourable(key: &str) -> Option<Honourable> {
+fn supported_values(key: &str) -> Option<SupportedValues> {
     Some(match key {
         // The two ZooKeeper-era authorizers follow the same rules.
         "authorizer.class.name" => Classes(&[
@@ -95,7 +95,7 @@ fn honourable(key: &str) -> Option<Honourable> {
 
 /// True for common mistakes that Kafka tolerates at startup while the setting is unused. They fail where the setting is
 /// used.
-fn is_usual_mistake(key: &str, word: &str) -> bool {
+fn is_common_mistake(key: &str, word: &str) -> bool {
     match key {
         "ssl.endpoint.identification.algorithm" => ["none", "\"\"", "''"].contains(&word.to_lowercase().as_str()),
         "sasl.enabled.mechanisms" | "sasl.mechanism.inter.broker.protocol" | "sasl.mechanism.controller.protocol" => {
@@ -107,18 +107,18 @@ fn is_usual_mistake(key: &str, word: &str) -> bool {
 
 /// Rejects an unsupported value of `key`. `name` is the key as written, including its listener prefix.
 pub(super) fn check(key: &str, name: &str, value: &SettingValue) -> Result<(), String> {
-    let Some(honourable) = honourable(key) else { return Ok(()) };
+    let Some(supported_values) = supported_values(key) else { return Ok(()) };
     let words = match value {
         SettingValue::Text(word) => std::slice::from_ref(word),
         SettingValue::List(words) => words,
         _ => &[],
     };
     let Some(word) =
-        words.iter().find(|word| !word.is_empty() && !honourable.has(word) && !is_usual_mistake(key, word))
+        words.iter().find(|word| !word.is_empty() && !supported_values.has(word) && !is_common_mistake(key, word))
     else {
         return Ok(());
     };
-    Err(match honourable {
+    Err(match supported_values {
         Classes([]) if key.ends_with(".policy.class.name") => format!(
             "{name}={word} is a Java class, which Ottla cannot load; define the rules in ottla.topic.policies instead \
              (see `ottla policies --help`)"
@@ -135,7 +135,7 @@ pub(super) fn check(key: &str, name: &str, value: &SettingValue) -> Result<(), S
     })
 }
 
-impl Honourable {
+impl SupportedValues {
     fn has(&self, word: &str) -> bool {
         match self {
             Classes(classes) => classes.iter().any(|class| full_name(class) == word),

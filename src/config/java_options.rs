@@ -79,13 +79,13 @@ impl JavaOptions {
 
     /// The path of the JAAS file. Java accepts a path or a `file:` URL, optionally preceded by a second `=`.
     pub fn login_file(&self) -> Option<&str> {
-        let named = self.value(LOGIN_FILE)?.trim_start_matches('=').trim_matches(['"', '\'']);
+        let named = self.value(JAAS_FILE)?.trim_start_matches('=').trim_matches(['"', '\'']);
         Some(file_of_url(named).unwrap_or(named))
     }
 
     /// Sets the path of the JAAS file.
-    pub(super) fn set_login_file(&mut self, path: String) {
-        self.properties.insert(LOGIN_FILE.to_owned(), path);
+    pub(super) fn set_jaas_file(&mut self, path: String) {
+        self.properties.insert(JAAS_FILE.to_owned(), path);
     }
 
     /// Returns the proxy for a URL with `scheme`, which is `http` or `https`. The local machine is reached without a
@@ -114,7 +114,7 @@ impl JavaOptions {
     }
 }
 
-const LOGIN_FILE: &str = "java.security.auth.login.config";
+const JAAS_FILE: &str = "java.security.auth.login.config";
 
 /// The path of a `file:` address; `file:/path` and `file:///path` are the same.
 pub fn file_of_url(url: &str) -> Option<&str> {
@@ -143,7 +143,7 @@ mod tests {
     #[test]
     fn the_login_file_is_found_however_it_is_named() {
         for named in ["/a.conf", "=/a.conf", "file:/a.conf", "file:///a.conf", "\"/a.conf\"", "/a.conf\r"] {
-            let text = format!("-Xmx1g -D{LOGIN_FILE}={named} -Dx");
+            let text = format!("-Xmx1g -D{JAAS_FILE}={named} -Dx");
             assert_eq!(options(&[("KAFKA_OPTS", &text)]).login_file(), Some("/a.conf"), "{named}");
         }
         let both = [("KAFKA_OPTS", "\"-Da=1 -Db=2\""), ("JAVA_TOOL_OPTIONS", "-Da=3 -Dc=4")];

@@ -31,7 +31,7 @@ impl JavaPattern {
     }
 
     fn compile(pattern: &str, compile: &dyn Fn(&str) -> Result<Regex, String>) -> Result<JavaPattern, String> {
-        let mut syntax = JavaSyntax { left: pattern.chars().peekable(), text: String::new(), depth: 0 };
+        let mut syntax = JavaRegexTranslator { left: pattern.chars().peekable(), text: String::new(), depth: 0 };
         let flags = syntax.run()?;
         let anywhere = compile(&syntax.text)?;
         let whole = compile(&format!(r"\A(?:{})\z", syntax.text))?;
@@ -123,14 +123,14 @@ const POSIX: [(&str, &str); 13] = [
     ("Space", SPACE),
 ];
 
-struct JavaSyntax<'a> {
+struct JavaRegexTranslator<'a> {
     left: Peekable<Chars<'a>>,
     text: String,
     /// How many brackets are open.
     depth: usize,
 }
 
-impl JavaSyntax<'_> {
+impl JavaRegexTranslator<'_> {
     /// Translates everything, and returns the flags that occur.
     fn run(&mut self) -> Result<String, String> {
         let mut flags = String::new();

@@ -9,16 +9,16 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::bitnami::{self, FirstUser};
+use super::bitnami::{self, InitialScramUser};
 use super::honoured_values::STANDARD_AUTHORIZER;
 use super::java_options::JavaOptions;
 use super::listeners::{self, ListenerSetting, SecurityProtocol};
 use super::origins::Origins;
-use super::providers::{Machine, Providers, ReadText, is_provider_key};
-use super::registry_variables::{Protection, RegistryVariables};
+use super::providers::{ExternalReaders, Providers, ReadText, is_provider_key};
+use super::registry_variables::{RegistrySecurity, RegistryVariables};
 use super::rules::{self, Voter};
-use super::table::{BrokerSettings, Honoured, LaterSettings, SettingRow, broker_row, listener_key};
-use super::typed::ClientCertificates;
+use super::table::{BrokerSettings, LaterSettings, SettingRow, SettingSupport, broker_row, listener_key};
+use super::typed::SslClientAuth;
 use super::value::trim;
 use super::{connect, env_vars, properties, startup, unknown};
 
@@ -96,7 +96,7 @@ pub struct Sources {
 
 /// A loaded configuration, with warnings for the operator.
 #[derive(Debug)]
-pub struct Loaded {
+pub struct LoadedConfig {
     pub config: Config,
     /// One line for each key that is unknown or has no effect.
     pub warnings: Vec<String>,
@@ -136,14 +136,14 @@ pub struct Config {
     broker: Arc<BrokerSettings>,
     later: LaterSettings,
     listeners: Arc<[ListenerSetting]>,
-    found: Arc<FoundAtStart>,
+    found: Arc<StartupContext>,
 }
 
 /// What was found at startup in addition to the settings.
-struct FoundAtStart {
+struct StartupContext {
     java: JavaOptions,
     cloud_variables: BTreeMap<String, String>,
-    first_users: Vec<FirstUser>,
+    first_users: Vec<InitialScramUser>,
     /// The keys derived from Bitnami's variables.
     derived: BTreeSet<String>,
     providers: Providers,
@@ -160,26 +160,26 @@ impl fmt::Debug for Config {
 
 impl Config {
     /// Reads, validates and layers the startup configuration.
-    pub fn load(sources: Sources) -> Result<Loaded, ConfigError> {
-        let machine = Machine::reading(sources.read_text);
+    pub fn load(sources: Sources) -> Result<LoadedConfig, ConfigError> {
+        let machine = ExternalReaders::reading(sources.read_text);
         Config::load_on(sources, machine)
     }
 
     /// Like [`Config::load`], but uses `machine` to read whatever the settings and variables refer to.
-    pub fn load_on(sources: Sources, machine: Machine) -> Result<Loaded, ConfigError> {
+    pub fn load_on(sources: Sources, machine: ExternalReaders) -> Result<LoadedConfig, ConfigError> {
         let environment = sources.env.clone();
         let (mut layers, origins, of_registry) = static_layers(sources)?;
         let mut warnings = env_vars::dropped_backslashes(&environment);
         warnings.extend(of_registry.warnings.clone());
-        let found = FoundAtStart::resolve(&mut layers, &environment, machine, &mut warnings)?;
-        warnings.extend(drop_repetitions(&mut layers, &origins));
-        let (problems, without_effect) = review(&layers, &origins);
-        warnings.extend(without_effect);
+        let found = StartupContext::resolve(&mut layers, &environment, machine, &mut warnings)?;
+        warnings.extend(drop_duplicates(&mut layers, &origins));
+        let (problems, no_effect_reason) = validate_layers(&layers, &origins);
+        warnings.extend(no_effect_reason);
         if !problems.is_empty() {
             return Err(ConfigError { problems });
         }
         let is_id_generated = drop_generated_id(&mut layers);
-        join_names(&mut layers);
+        copy_synonyms(&mut layers);
         let (broker, later) = typed_settings(&layers);
         let mut config = Config { layers, broker, later, listeners: Arc::from([]), found: Arc::new(found) };
         let mut problems = startup::refusals(&config.broker);
@@ -193,14 +193,14 @@ impl Config {
         match listeners {
             Ok(listeners) => {
                 config.listeners = listeners.into();
-                problems.extend(of_registry.refusals(|protection| config.gives_registry(protection)));
+                problems.extend(of_registry.refusals(|protection| config.registry_inherits(protection)));
             }
             Err(problem) => problems.push(problem),
         }
         if problems.is_empty() {
-            warnings.extend(config.for_no_listener(&origins));
-            warnings.extend(config.without_certificates());
-            return Ok(Loaded { config, warnings });
+            warnings.extend(config.unknown_listener_warnings(&origins));
+            warnings.extend(config.client_auth_warnings());
+            return Ok(LoadedConfig { config, warnings });
         }
         let explain = |problem| origins.explain(problem, &|key: &str| config.source_of(key));
         Err(ConfigError { problems: problems.into_iter().map(explain).collect() })
@@ -274,14 +274,14 @@ impl Config {
     /// The raw value of a key for one listener and, optionally, one of its SASL mechanisms. The most specific value
     /// that is set wins, then the unprefixed key, then its default.
     pub fn for_listener(&self, listener: &str, mechanism: Option<&str>, key: &str) -> Option<&str> {
-        let of_mechanism = mechanism.and_then(|mechanism| self.text(&own_key(listener, Some(mechanism), key)));
-        let text = of_mechanism.or_else(|| self.text(&own_key(listener, None, key)));
+        let of_mechanism = mechanism.and_then(|mechanism| self.text(&prefixed_key(listener, Some(mechanism), key)));
+        let text = of_mechanism.or_else(|| self.text(&prefixed_key(listener, None, key)));
         text.or_else(|| self.text_or_default(key)).map(trim)
     }
 
     /// True if the key is set specifically for this listener, or for this mechanism on it.
     pub fn is_set_on(&self, listener: &str, mechanism: Option<&str>, key: &str) -> bool {
-        self.is_set(&own_key(listener, mechanism, key))
+        self.is_set(&prefixed_key(listener, mechanism, key))
     }
 
     /// The security protocol of a listener, including one that only other nodes have; `None` if none is configured.
@@ -305,7 +305,7 @@ impl Config {
     }
 
     /// The SCRAM users that are created with a new cluster.
-    pub fn first_users(&self) -> &[FirstUser] {
+    pub fn first_users(&self) -> &[InitialScramUser] {
         &self.found.first_users
     }
 
@@ -347,35 +347,37 @@ impl Config {
     }
 
     /// True if the schema registry inherits this kind of security from the broker.
-    fn gives_registry(&self, protection: Protection) -> bool {
+    fn registry_inherits(&self, protection: RegistrySecurity) -> bool {
         let named = &self.broker.ottla_http_login_listeners;
         let is_named = |name: &str| named.is_empty() || named.iter().any(|one| one.eq_ignore_ascii_case(name));
         let mut lending = self.listeners.iter().filter(|one| !one.controller && is_named(&one.name));
-        let wants_certificate = |name| self.on_listener(name, None).ssl_client_auth == ClientCertificates::Required;
+        let wants_certificate = |name| self.on_listener(name, None).ssl_client_auth == SslClientAuth::Required;
         match protection {
-            Protection::Tls => lending.any(|one| one.protocol.has_tls()),
-            Protection::Login => {
+            RegistrySecurity::Tls => lending.any(|one| one.protocol.has_tls()),
+            RegistrySecurity::Login => {
                 lending.any(|one| one.protocol.has_sasl() || (one.protocol.has_tls() && wants_certificate(&one.name)))
             }
-            Protection::Authorizer => self.text("authorizer.class.name").is_some_and(|name| !trim(name).is_empty()),
+            RegistrySecurity::Authorizer => {
+                self.text("authorizer.class.name").is_some_and(|name| !trim(name).is_empty())
+            }
         }
     }
 
     /// Returns a warning for each SASL_SSL listener to which `ssl.client.auth` appears to apply but does not.
-    fn without_certificates(&self) -> impl Iterator<Item = String> {
+    fn client_auth_warnings(&self) -> impl Iterator<Item = String> {
         const KEY: &str = "ssl.client.auth";
         // Bitnami's image sets this key automatically.
-        let is_asked_for = self.broker.ssl_client_auth != ClientCertificates::None && !self.found.derived.contains(KEY);
+        let is_asked_for = self.broker.ssl_client_auth != SslClientAuth::None && !self.found.derived.contains(KEY);
         let listeners =
             self.listeners.iter().filter(move |one| is_asked_for && one.protocol == SecurityProtocol::SaslSsl);
         listeners.filter(|one| !self.is_set_on(&one.name, None, KEY)).map(|ListenerSetting { name, .. }| {
-            format!("`{KEY}` does not apply to SASL listener {name}; set {} instead", own_key(name, None, KEY))
+            format!("`{KEY}` does not apply to SASL listener {name}; set {} instead", prefixed_key(name, None, KEY))
         })
     }
 
     /// Returns a warning for each setting of a nonexistent listener, because it may have been meant to protect an
     /// existing one.
-    fn for_no_listener(&self, origins: &Origins) -> Vec<String> {
+    fn unknown_listener_warnings(&self, origins: &Origins) -> Vec<String> {
         let is_lost = |name: &str| {
             let listener = name.strip_prefix("listener.name.").and_then(|rest| rest.split('.').next());
             listener.is_some_and(|listener| listener != listener.to_lowercase() || self.protocol_of(listener).is_none())
@@ -403,19 +405,19 @@ impl Config {
     }
 }
 
-impl FoundAtStart {
+impl StartupContext {
     /// Adds the settings derived from Bitnami's variables to the static `layers`, and resolves their placeholders.
     fn resolve(
         layers: &mut [Layer],
         environment: &[(String, String)],
-        machine: Machine,
+        machine: ExternalReaders,
         warnings: &mut Vec<String>,
-    ) -> Result<FoundAtStart, String> {
+    ) -> Result<StartupContext, String> {
         let mut java = JavaOptions::of(environment);
         let written = effective(layers);
         let mut providers = Providers::new(&written, environment, machine)?;
         let derived = bitnami::derive(environment, &written, java.login_file().is_some(), &machine)?;
-        derived.login_file.into_iter().for_each(|path| java.set_login_file(path));
+        derived.login_file.into_iter().for_each(|path| java.set_jaas_file(path));
         warnings.extend(derived.warnings);
         if !derived.settings.is_empty() {
             providers.add_directories(bitnami::PROVIDER);
@@ -429,8 +431,8 @@ impl FoundAtStart {
         store_placeholders.retain(|name, _| broker_row(name).is_some_and(|row| is_key_or_trust_store(row.name)));
         providers.resolve(&mut values)?;
         replace_static(layers, values);
-        let cloud_variables = env_vars::of_clouds(environment);
-        Ok(FoundAtStart {
+        let cloud_variables = env_vars::cloud_credentials(environment);
+        Ok(StartupContext {
             java,
             cloud_variables,
             first_users: derived.first_users,
@@ -447,7 +449,7 @@ pub(super) fn is_key_or_trust_store(name: &str) -> bool {
 }
 
 /// `key` with the prefix for one listener, or for one mechanism on that listener.
-fn own_key(listener: &str, mechanism: Option<&str>, key: &str) -> String {
+fn prefixed_key(listener: &str, mechanism: Option<&str>, key: &str) -> String {
     let mechanism = mechanism.map(|mechanism| format!("{mechanism}.")).unwrap_or_default();
     format!("listener.name.{listener}.{mechanism}").to_lowercase() + key
 }
@@ -509,7 +511,7 @@ fn static_layers(sources: Sources) -> Result<(Vec<Layer>, Origins, RegistryVaria
 }
 
 /// Removes duplicate entries from lists, as Kafka does, and returns one warning for each affected list.
-fn drop_repetitions(layers: &mut [Layer], origins: &Origins) -> Vec<String> {
+fn drop_duplicates(layers: &mut [Layer], origins: &Origins) -> Vec<String> {
     let mut warnings = Vec::new();
     for layer in layers {
         for (name, text) in &mut layer.values {
@@ -537,7 +539,7 @@ fn drop_generated_id(layers: &mut [Layer]) -> bool {
 
 /// Copies a setting's value to its synonym if only one of them is set: `node.id` and `broker.id` stand for each other
 /// (`AbstractKafkaConfig.populateSynonyms`), and `log.dir` for `log.dirs`.
-fn join_names(layers: &mut [Layer]) {
+fn copy_synonyms(layers: &mut [Layer]) {
     for (from, to) in [("broker.id", "node.id"), ("node.id", "broker.id"), ("log.dir", "log.dirs")] {
         if text_in(layers, to).is_some() {
             continue;
@@ -553,7 +555,7 @@ fn join_names(layers: &mut [Layer]) {
 /// Returns errors for invalid effective values, and warnings for settings that have no effect. A value that a
 /// higher-precedence layer overrides is not checked, because in Kafka's container image it would no longer be in the
 /// file.
-fn review(layers: &[Layer], origins: &Origins) -> (Vec<String>, Vec<String>) {
+fn validate_layers(layers: &[Layer], origins: &Origins) -> (Vec<String>, Vec<String>) {
     let mut effective: BTreeMap<&str, (&str, SettingSource)> = BTreeMap::new();
     for layer in layers {
         effective.extend(layer.values.iter().map(|(name, text)| (name.as_str(), (text.as_str(), layer.source))));
@@ -574,10 +576,10 @@ fn review(layers: &[Layer], origins: &Origins) -> (Vec<String>, Vec<String>) {
             let allowed = if is_kafkas { format!("allowed: {}; ", allowed(row)) } else { String::new() };
             problems.push(format!("{problem} ({allowed}set {})", origins.place(name, source)));
         }
-        if let Some(surprise) = surprise(row, text) {
-            warnings.push(format!("`{name}` (set {}) {surprise}", origins.place(name, source)));
+        if let Some(value_warning) = value_warning(row, text) {
+            warnings.push(format!("`{name}` (set {}) {value_warning}", origins.place(name, source)));
         }
-        if let Some(reason) = without_effect(row, name) {
+        if let Some(reason) = no_effect_reason(row, name) {
             warnings.push(format!("`{name}` (set {}) has no effect: {reason}", origins.place(name, source)));
         }
     }
@@ -585,7 +587,7 @@ fn review(layers: &[Layer], origins: &Origins) -> (Vec<String>, Vec<String>) {
 }
 
 /// Explains a valid value whose meaning may differ from what its author intended.
-fn surprise(row: &SettingRow, text: &str) -> Option<&'static str> {
+fn value_warning(row: &SettingRow, text: &str) -> Option<&'static str> {
     if is_quoted(text) {
         return Some("is quoted; the quotes become part of the value");
     }
@@ -608,16 +610,16 @@ fn is_quoted(text: &str) -> bool {
 /// The settings that are supported per listener, in addition to the SASL and TLS settings.
 const LISTENER_KEYS: [&str; 3] = ["max.connections", "max.connection.creation.rate", "connections.max.reauth.ms"];
 
-fn is_honoured_for_a_listener(row: &SettingRow) -> bool {
+fn is_supported_per_listener(row: &SettingRow) -> bool {
     LISTENER_KEYS.contains(&row.name)
         || ["sasl.", "ssl.", "ottla.proxy."].iter().any(|start| row.name.starts_with(start))
 }
 
-fn without_effect(row: &SettingRow, name: &str) -> Option<&'static str> {
+fn no_effect_reason(row: &SettingRow, name: &str) -> Option<&'static str> {
     match row.honoured {
-        Honoured::Ignored(reason) => Some(reason),
-        _ if listener_key(name).is_some() && !is_honoured_for_a_listener(row) => Some("it cannot be set per listener"),
-        Honoured::Yes | Honoured::Partly(_) => None,
+        SettingSupport::Ignored(reason) => Some(reason),
+        _ if listener_key(name).is_some() && !is_supported_per_listener(row) => Some("it cannot be set per listener"),
+        SettingSupport::Yes | SettingSupport::Partly(_) => None,
     }
 }
 

@@ -65,28 +65,28 @@ mod typed;
 mod unknown;
 mod value;
 
-pub use bitnami::FirstUser;
+pub use bitnami::InitialScramUser;
 pub use client::security_values;
 pub use client::{ClientSettings, security_settings};
-pub use describe::{Described, Synonym};
+pub use describe::{DescribedSetting, Synonym};
 pub use dynamic::DynamicScope;
 pub use encoding::decode;
 pub use env_vars::cluster_id;
 pub use groups::OffsetReset;
 pub use java_options::{JavaOptions, Proxy, file_of_url, security_variables};
 pub use java_pattern::{JavaPattern, Replacement, java_pattern_within, java_replace_first};
-pub use layers::{Config, ConfigError, Loaded, SettingSource, Sources, later_settings};
+pub use layers::{Config, ConfigError, LoadedConfig, SettingSource, Sources, later_settings};
 pub use listeners::{ListenerSetting, SecurityProtocol};
 pub use manual::configuration_markdown;
 pub use properties::{PropertyEntry, parse as parse_properties};
-pub use providers::{KubernetesObject, Machine, ReadKubernetes, ReadText};
+pub use providers::{ExternalReaders, KubernetesObject, ReadKubernetes, ReadText};
 pub use proxy_protocol::{ProxyNetworks, unexpected_proxy_header};
 pub use rules::duration_ms;
 pub use schema_settings::{HttpAddress, PublicUrl, SubjectStrategy};
 pub use subscriptions::{ClientAttribute, ClientSubscription};
 pub use table::{
-    BROKER_ROWS, BrokerSettings, GROUP_ROWS, GroupSettings, Honoured, LaterSettings, SUBSCRIPTION_ROWS, SettingRow,
-    TOPIC_ROWS, TopicSettings, Update, broker_row, group_row, subscription_row, topic_row,
+    BROKER_ROWS, BrokerSettings, GROUP_ROWS, GroupSettings, LaterSettings, SUBSCRIPTION_ROWS, SettingRow,
+    SettingSupport, TOPIC_ROWS, TopicSettings, Update, broker_row, group_row, subscription_row, topic_row,
 };
-pub use typed::{ClassName, CleanupPolicy, ClientCertificates, CompressionType, Password, TimestampType};
+pub use typed::{ClassName, CleanupPolicy, CompressionType, Password, SslClientAuth, TimestampType};
 pub use value::{SettingType, SettingValue, Valid, trim};

@@ -77,7 +77,8 @@ pub fn resolve(broker: &BrokerSettings, is_set: &dyn Fn(&str) -> bool) -> Result
         Some(entries) => Some(endpoints(entries, &protocols, false)?),
         None => None,
     };
-    let controllers: BTreeSet<String> = broker.controller_listener_names.iter().map(|name| normal(name)).collect();
+    let controllers: BTreeSet<String> =
+        broker.controller_listener_names.iter().map(|name| normalize_name(name)).collect();
     if let Some(advertised) = &advertised {
         check_advertised(advertised, &bound, &controllers)?;
     }
@@ -95,7 +96,7 @@ pub fn resolve(broker: &BrokerSettings, is_set: &dyn Fn(&str) -> bool) -> Result
             let own = (advertised.is_none() || controller).then_some(endpoint);
             let address = told.or(own).map(|told| (told.host.clone(), told.port));
             let voter = || own_voter(broker).filter(|_| told.is_none() && is_first_controller(broker, &endpoint.name));
-            let address = address.map(|(host, port)| match means_every_interface(&host) {
+            let address = address.map(|(host, port)| match is_wildcard_host(&host) {
                 true => voter().unwrap_or((String::new(), port)),
                 false => (host, port),
             });
@@ -117,12 +118,12 @@ pub fn resolve(broker: &BrokerSettings, is_set: &dyn Fn(&str) -> bool) -> Result
 
 /// The security protocol of a listener, including one that only other nodes have.
 pub fn protocol_of(broker: &BrokerSettings, is_set: &dyn Fn(&str) -> bool, listener: &str) -> Option<SecurityProtocol> {
-    protocol_map(broker, is_set("listener.security.protocol.map")).ok()?.get(&normal(listener)).copied()
+    protocol_map(broker, is_set("listener.security.protocol.map")).ok()?.get(&normalize_name(listener)).copied()
 }
 
 /// The name of the inter-broker listener.
 pub fn inter_broker_name(broker: &BrokerSettings) -> String {
-    normal(broker.inter_broker_listener_name.as_ref().unwrap_or(&broker.security_inter_broker_protocol))
+    normalize_name(broker.inter_broker_listener_name.as_ref().unwrap_or(&broker.security_inter_broker_protocol))
 }
 
 /// An entry of `listeners` or `advertised.listeners`.
@@ -133,13 +134,13 @@ struct ListenerEntry {
     protocol: SecurityProtocol,
 }
 
-fn normal(name: &str) -> String {
+fn normalize_name(name: &str) -> String {
     name.to_uppercase()
 }
 
 const LOCALHOST: &str = "localhost";
 
-fn means_every_interface(host: &str) -> bool {
+fn is_wildcard_host(host: &str) -> bool {
     matches!(host, "" | "0.0.0.0" | "::")
 }
 
@@ -150,7 +151,7 @@ fn own_voter(broker: &BrokerSettings) -> Option<(String, u16)> {
 }
 
 fn is_first_controller(broker: &BrokerSettings, listener: &str) -> bool {
-    broker.controller_listener_names.first().is_some_and(|first| normal(first) == listener)
+    broker.controller_listener_names.first().is_some_and(|first| normalize_name(first) == listener)
 }
 
 /// Maps each listener name to its security protocol. If the map is not set, controller listeners use PLAINTEXT, unless
@@ -168,16 +169,16 @@ fn protocol_map(broker: &BrokerSettings, is_set: bool) -> Result<BTreeMap<String
             let names = "PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL";
             return Err(format!("Invalid security protocol `{}` defined in {key} (allowed: {names})", trim(protocol)));
         };
-        map.insert(normal(trim(name)), known);
+        map.insert(normalize_name(trim(name)), known);
     }
     if is_set {
         return Ok(map);
     }
     let controllers = &broker.controller_listener_names;
-    let scheme = |listener: &String| normal(listener.split(':').next().unwrap_or_default());
-    let mut names = controllers.iter().map(|name| normal(name)).chain(broker.listeners.iter().map(scheme));
+    let scheme = |listener: &String| normalize_name(listener.split(':').next().unwrap_or_default());
+    let mut names = controllers.iter().map(|name| normalize_name(name)).chain(broker.listeners.iter().map(scheme));
     if !names.any(|name| matches!(name.as_str(), "SSL" | "SASL_PLAINTEXT" | "SASL_SSL")) {
-        map.extend(controllers.iter().map(|name| (normal(name), SecurityProtocol::Plaintext)));
+        map.extend(controllers.iter().map(|name| (normalize_name(name), SecurityProtocol::Plaintext)));
     }
     Ok(map)
 }
@@ -192,7 +193,7 @@ fn endpoints(
     let fail = |why: String| format!("Error creating broker listeners from '{shown}': {why}");
     let mut parsed: Vec<ListenerEntry> = Vec::new();
     for entry in entries {
-        let address = entry.rsplit_once("://").and_then(|(name, rest)| Some((normal(name), host_port(rest)?)));
+        let address = entry.rsplit_once("://").and_then(|(name, rest)| Some((normalize_name(name), host_port(rest)?)));
         let Some((name, (host, port))) = address else {
             return Err(fail(format!("Unable to parse {entry} to a broker endpoint")));
         };

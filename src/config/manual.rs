@@ -2,7 +2,7 @@
 //!
 //! Invariants: pure; the same table always produces the same text.
 
-use super::table::{BROKER_ROWS, GROUP_ROWS, Honoured, SUBSCRIPTION_ROWS, SettingRow, TOPIC_ROWS, Update};
+use super::table::{BROKER_ROWS, GROUP_ROWS, SUBSCRIPTION_ROWS, SettingRow, SettingSupport, TOPIC_ROWS, Update};
 
 const INTRODUCTION: &str = "\
 # Configuration
@@ -96,9 +96,9 @@ fn line(row: &SettingRow, fifth: &str) -> String {
     };
     let kind = row.kind.name().to_lowercase();
     let effect = match row.honoured {
-        Honoured::Yes => row.help.to_owned(),
-        Honoured::Partly(what) => format!("{} *In Ottla: {what}.*", row.help),
-        Honoured::Ignored(why) => format!("{} *No effect: {why}.*", row.help),
+        SettingSupport::Yes => row.help.to_owned(),
+        SettingSupport::Partly(what) => format!("{} *In Ottla: {what}.*", row.help),
+        SettingSupport::Ignored(why) => format!("{} *No effect: {why}.*", row.help),
     };
     format!("| `{}` | {kind} | {default} | {} | {fifth} | {effect} |\n", row.name, row.valid.allowed())
 }

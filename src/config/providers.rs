@@ -20,17 +20,17 @@ pub type ReadKubernetes = fn(&KubernetesObject, &[(String, String)]) -> Result<B
 
 /// How values outside the settings are read.
 #[derive(Clone, Copy, Debug)]
-pub struct Machine {
+pub struct ExternalReaders {
     /// With `None`, no files are available.
     pub read_text: Option<ReadText>,
     pub is_file: fn(&Path) -> bool,
     pub read_kubernetes: Option<ReadKubernetes>,
 }
 
-impl Machine {
+impl ExternalReaders {
     /// A machine on which only the files that providers name can be read.
-    pub fn reading(read_text: Option<ReadText>) -> Machine {
-        Machine { read_text, is_file: |_| false, read_kubernetes: None }
+    pub fn reading(read_text: Option<ReadText>) -> ExternalReaders {
+        ExternalReaders { read_text, is_file: |_| false, read_kubernetes: None }
     }
 
     pub(super) fn read(&self, path: &Path) -> Result<String, String> {
@@ -114,13 +114,13 @@ fn list(text: Option<&String>) -> Vec<String> {
 
 /// The objects cached during one resolution, so that a key and its certificate come from the same version of their
 /// Secret.
-type ReadObjects = BTreeMap<KubernetesObject, BTreeMap<String, String>>;
+type KubernetesObjectCache = BTreeMap<KubernetesObject, BTreeMap<String, String>>;
 
 /// The providers that the settings name.
 pub(super) struct Providers {
     providers: BTreeMap<String, Provider>,
     environment: Vec<(String, String)>,
-    machine: Machine,
+    machine: ExternalReaders,
 }
 
 impl Providers {
@@ -128,7 +128,7 @@ impl Providers {
     pub(super) fn new(
         settings: &BTreeMap<String, String>,
         environment: &[(String, String)],
-        machine: Machine,
+        machine: ExternalReaders,
     ) -> Result<Providers, String> {
         let named = |name: String| Provider::named(&name, settings).map(|provider| (name, provider));
         let providers = list(settings.get(PREFIX)).into_iter().map(named).collect::<Result<_, _>>()?;
@@ -142,14 +142,14 @@ impl Providers {
 
     /// Replaces the placeholders with their values.
     pub(super) fn resolve(&self, values: &mut BTreeMap<String, String>) -> Result<(), String> {
-        let mut objects = ReadObjects::new();
+        let mut objects = KubernetesObjectCache::new();
         for (name, text) in values.iter_mut().filter(|(name, _)| !is_provider_key(name)) {
             *text = self.resolved(text, &mut objects).map_err(|why| format!("{name}: {why}"))?;
         }
         Ok(())
     }
 
-    fn resolved(&self, text: &str, objects: &mut ReadObjects) -> Result<String, String> {
+    fn resolved(&self, text: &str, objects: &mut KubernetesObjectCache) -> Result<String, String> {
         let mut resolved = String::new();
         let mut rest = text;
         while let Some((before, behind)) = rest.split_once("${") {
@@ -170,7 +170,7 @@ impl Providers {
     }
 
     /// The value at `place`, which is `path:key` or `key`.
-    fn value(&self, provider: &Provider, place: &str, objects: &mut ReadObjects) -> Result<String, String> {
+    fn value(&self, provider: &Provider, place: &str, objects: &mut KubernetesObjectCache) -> Result<String, String> {
         let (path, key) = place.split_once(':').unwrap_or(("", place));
         let found = match provider {
             Provider::File { allowed } => {
@@ -293,7 +293,7 @@ mod tests {
             ("broker.rack", "${secrets:n/s:a.crt}"),
         ];
         let overrides = settings.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
-        let machine = Machine { read_kubernetes: Some(read), ..Machine::reading(None) };
+        let machine = ExternalReaders { read_kubernetes: Some(read), ..ExternalReaders::reading(None) };
         let config = Config::load_on(Sources { overrides, ..Sources::default() }, machine).unwrap().config;
         let texts = |config: &Config| [2, 3, 4].map(|at| config.text(settings[at].0).unwrap().to_owned());
         assert_eq!(texts(&config), ["a.key0", "a.crt0\nb.crt0", "a.crt0"]);

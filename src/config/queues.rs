@@ -36,14 +36,14 @@ pub fn cursor_metadata_at(offset: Offset) -> String {
 
 /// The initial and maximum back-off, in milliseconds, of a share group with the overrides `own`.
 pub fn share_backoff_ms(config: &Config, own: &BTreeMap<String, String>) -> (u64, u64) {
-    let settings = LaterGroupSettings::read(&|name: &str| config.own_or_inherited(group_row(name)?, own));
+    let settings = LaterGroupSettings::read(&|name: &str| config.override_or_inherited(group_row(name)?, own));
     let first_ms = settings.ottla_share_backoff_ms.unsigned_abs();
     (first_ms, settings.ottla_share_backoff_max_ms.unsigned_abs().max(first_ms))
 }
 
 /// The maximum number of records that one fetch acquires for a share group with the overrides `own`, if it has a limit.
 pub fn share_poll_records_max(config: &Config, own: &BTreeMap<String, String>) -> Option<i64> {
-    let settings = LaterGroupSettings::read(&|name: &str| config.own_or_inherited(group_row(name)?, own));
+    let settings = LaterGroupSettings::read(&|name: &str| config.override_or_inherited(group_row(name)?, own));
     Some(i64::from(settings.ottla_share_max_poll_records)).filter(|records| *records > 0)
 }
 
@@ -51,7 +51,7 @@ impl DelaySettings {
     /// Returns `None` if the topic with the overrides `own` is not a delay topic.
     pub fn of(config: &Config, own: &BTreeMap<String, String>) -> Option<DelaySettings> {
         let target = delay_target(own)?.to_owned();
-        let settings = LaterTopicSettings::read(&|name: &str| config.own_or_inherited(topic_row(name)?, own));
+        let settings = LaterTopicSettings::read(&|name: &str| config.override_or_inherited(topic_row(name)?, own));
         Some(DelaySettings {
             target,
             delay_ms: settings.ottla_delay_ms,

@@ -26,7 +26,7 @@ const SETTINGS: [(&str, &str); 9] = [
 
 /// A kind of security that a variable requests, and that the registry inherits from the broker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Protection {
+pub(super) enum RegistrySecurity {
     Tls,
     Login,
     Authorizer,
@@ -37,7 +37,7 @@ pub(super) enum Protection {
 pub(super) struct RegistryVariables {
     pub settings: BTreeMap<String, Variable>,
     pub warnings: Vec<String>,
-    demands: Vec<(String, Protection)>,
+    demands: Vec<(String, RegistrySecurity)>,
 }
 
 impl RegistryVariables {
@@ -49,7 +49,8 @@ impl RegistryVariables {
         if written(LISTENER).or(unused.get("LISTENERS").copied()).is_none_or(|text| text.trim().is_empty()) {
             // Others may be meant for clients, such as SCHEMA_REGISTRY_URL.
             unused.retain(|name, _| SETTINGS.iter().any(|(known, _)| known == name));
-            found.warn_of(&unused, &format!("the schema registry is disabled; set {PREFIX}LISTENERS or {LISTENER}"));
+            found
+                .warn_unused(&unused, &format!("the schema registry is disabled; set {PREFIX}LISTENERS or {LISTENER}"));
             return found;
         }
         for (name, key) in SETTINGS {
@@ -61,24 +62,31 @@ impl RegistryVariables {
                 found.settings.insert(key.to_owned(), Variable { name: format!("{PREFIX}{name}"), value });
             }
         }
-        unused.retain(|name, _| !is_an_address(name));
+        unused.retain(|name, _| !is_address_variable(name));
         for (name, value) in &unused {
-            found.demands.extend(demanded(name, value).iter().map(|demand| (format!("{PREFIX}{name}"), *demand)));
+            found
+                .demands
+                .extend(required_protections(name, value).iter().map(|demand| (format!("{PREFIX}{name}"), *demand)));
         }
-        found.warn_of(&unused, "the built-in schema registry uses the broker's settings, users and TLS configuration");
+        found.warn_unused(
+            &unused,
+            "the built-in schema registry uses the broker's settings, users and TLS configuration",
+        );
         found
     }
 
     /// Returns the reasons to fail startup, given that the broker has only the kinds of security for which `is_given`
     /// is true.
-    pub fn refusals(&self, is_given: impl Fn(Protection) -> bool) -> Vec<String> {
-        let refusal = |protection: Protection| {
+    pub fn refusals(&self, is_given: impl Fn(RegistrySecurity) -> bool) -> Vec<String> {
+        let refusal = |protection: RegistrySecurity| {
             let names = self.demands.iter().filter(|(_, demand)| *demand == protection).map(|(name, _)| name.as_str());
             let names = names.collect::<Vec<_>>().join(", ");
             let (what, remedy) = match protection {
-                Protection::Tls => ("TLS", "configure an SSL or SASL_SSL Kafka listener"),
-                Protection::Login => ("authentication", "enable SASL or ssl.client.auth=required on a Kafka listener"),
-                Protection::Authorizer => ("authorization", "set authorizer.class.name"),
+                RegistrySecurity::Tls => ("TLS", "configure an SSL or SASL_SSL Kafka listener"),
+                RegistrySecurity::Login => {
+                    ("authentication", "enable SASL or ssl.client.auth=required on a Kafka listener")
+                }
+                RegistrySecurity::Authorizer => ("authorization", "set authorizer.class.name"),
             };
             (!names.is_empty() && !is_given(protection)).then(|| {
                 format!(
@@ -87,7 +95,10 @@ impl RegistryVariables {
                 )
             })
         };
-        [Protection::Tls, Protection::Login, Protection::Authorizer].into_iter().filter_map(refusal).collect()
+        [RegistrySecurity::Tls, RegistrySecurity::Login, RegistrySecurity::Authorizer]
+            .into_iter()
+            .filter_map(refusal)
+            .collect()
     }
 
     fn one_listener(&mut self, value: &str) -> String {
@@ -100,7 +111,7 @@ impl RegistryVariables {
         chosen.to_owned()
     }
 
-    fn warn_of(&mut self, unused: &BTreeMap<&str, &str>, why: &str) {
+    fn warn_unused(&mut self, unused: &BTreeMap<&str, &str>, why: &str) {
         if !unused.is_empty() {
             let names: Vec<String> = unused.keys().map(|name| format!("{PREFIX}{name}")).collect();
             let verb = if names.len() == 1 { "has" } else { "have" };
@@ -110,34 +121,34 @@ impl RegistryVariables {
 }
 
 /// True for variables that tell clients where a registry is. Kubernetes sets most of them for a Service of that name.
-fn is_an_address(name: &str) -> bool {
+fn is_address_variable(name: &str) -> bool {
     ["URL", "PORT"].contains(&name) || ["PORT_", "SERVICE_"].iter().any(|start| name.starts_with(start))
 }
 
 /// The security that a variable requests. `KAFKASTORE_SSL_*` configures the connection to the brokers and requests
 /// none.
-fn demanded(name: &str, value: &str) -> &'static [Protection] {
+fn required_protections(name: &str, value: &str) -> &'static [RegistrySecurity] {
     let value = value.to_lowercase();
     match name {
         _ if ["none", "false"].contains(&value.as_str()) => &[],
-        "AUTHENTICATION_METHOD" | "REST_SERVLET_INITIALIZOR_CLASSES" => &[Protection::Login],
+        "AUTHENTICATION_METHOD" | "REST_SERVLET_INITIALIZOR_CLASSES" => &[RegistrySecurity::Login],
         "SSL_CLIENT_AUTH" | "SSL_CLIENT_AUTHENTICATION" if value != "requested" => {
-            &[Protection::Tls, Protection::Login]
+            &[RegistrySecurity::Tls, RegistrySecurity::Login]
         }
-        _ if name.starts_with("SSL_") => &[Protection::Tls],
-        _ if name.ends_with("AUTHORIZER_CLASS") => &[Protection::Login, Protection::Authorizer],
-        _ if name.contains("RESOURCE_EXTENSION_CLASS") && value.contains("security") => &[Protection::Login],
+        _ if name.starts_with("SSL_") => &[RegistrySecurity::Tls],
+        _ if name.ends_with("AUTHORIZER_CLASS") => &[RegistrySecurity::Login, RegistrySecurity::Authorizer],
+        _ if name.contains("RESOURCE_EXTENSION_CLASS") && value.contains("security") => &[RegistrySecurity::Login],
         _ => &[],
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use crate::{Config, ConfigError, Loaded, Sources};
+    use crate::{Config, ConfigError, LoadedConfig, Sources};
 
     const ON: &str = "LISTENERS=http://0.0.0.0:8081";
 
-    fn load(variables: &str, file: &str) -> Result<Loaded, ConfigError> {
+    fn load(variables: &str, file: &str) -> Result<LoadedConfig, ConfigError> {
         let pairs = variables.split_whitespace().filter_map(|pair| pair.split_once('='));
         let env = pairs.map(|(name, value)| (format!("SCHEMA_REGISTRY_{name}"), value.to_owned())).collect();
         Config::load(Sources { file: Some(("f".into(), file.into())), env, ..Sources::default() })
@@ -146,7 +157,7 @@ mod tests {
     #[test]
     fn variables_for_others_change_nothing() {
         let others = "URL=http://a:8081 PORT=tcp://10.0.0.1:8081 SERVICE_HOST=10.0.0.1 SSL_CA_LOCATION=ca LISTENERS=";
-        let Loaded { config, warnings } = load(others, "").unwrap();
+        let LoadedConfig { config, warnings } = load(others, "").unwrap();
         assert_eq!((config.text("ottla.registry.listener"), warnings), (None, Vec::new()));
         let warnings = load("HOST_NAME=a MODE_MUTABILITY=maybe AUTHENTICATION_METHOD=BASIC", "").unwrap().warnings;
         assert!(warnings.len() == 1 && warnings[0].contains("registry is disabled"), "{warnings:?}");
@@ -156,7 +167,8 @@ mod tests {
     #[test]
     fn variables_become_settings_unless_these_are_written() {
         let variables = "AVRO_COMPATIBILITY_LEVEL=none SCHEMA_COMPATIBILITY_LEVEL=full KAFKASTORE_TOPIC=a DEBUG=true";
-        let Loaded { config, warnings } = load(&format!("{ON} {variables} URL=a"), "ottla.registry.topic=b").unwrap();
+        let LoadedConfig { config, warnings } =
+            load(&format!("{ON} {variables} URL=a"), "ottla.registry.topic=b").unwrap();
         let texts =
             ["listener", "compatibility.level", "topic"].map(|key| config.text(&format!("ottla.registry.{key}")));
         assert_eq!(texts, ["http://0.0.0.0:8081", "full", "b"].map(Some));

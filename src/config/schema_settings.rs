@@ -1,6 +1,6 @@
 //! The typed values of the settings of the schema registry and the REST proxy. Pure.
 
-use super::typed::Typed;
+use super::typed::TypedSetting;
 use super::value::{SettingType, SettingValue};
 
 /// Where an HTTP service listens.
@@ -78,7 +78,7 @@ impl SubjectStrategy {
     }
 }
 
-impl Typed for SubjectStrategy {
+impl TypedSetting for SubjectStrategy {
     const KIND: SettingType = String::KIND;
 
     fn from_value(value: SettingValue) -> Option<Self> {

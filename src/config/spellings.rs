@@ -47,9 +47,9 @@ const SAMPLES: &[(&str, &str)] = &[
 ];
 
 /// A static source, as a function that builds the sources that set a key to a value.
-type SourceOf = fn(&str, &str) -> Sources;
+type SourcesBuilder = fn(&str, &str) -> Sources;
 
-const SOURCES: [(&str, SourceOf); 4] = [
+const SOURCES: [(&str, SourcesBuilder); 4] = [
     ("the command line", |key, text| Sources { overrides: vec![(key.into(), text.into())], ..Sources::default() }),
     ("a file", |key, text| {
         let line = format!("{key} = {}\r\n", text.replace('\r', r"\r").replace('\n', r"\n"));
@@ -82,7 +82,7 @@ const SOURCES: [(&str, SourceOf); 4] = [
     }),
 ];
 
-fn in_force(sources: Sources) -> Result<Config, String> {
+fn effective_config(sources: Sources) -> Result<Config, String> {
     Config::load(sources).map(|loaded| loaded.config).map_err(|why| why.to_string())
 }
 
@@ -109,7 +109,7 @@ fn sample(row: &SettingRow) -> String {
     }
     candidates.retain(|text| Some(text.as_str()) != row.default);
     candidates.push(row.default.unwrap_or_default().to_owned());
-    let starts = |text: &String| in_force(SOURCES[0].1(row.name, text)).is_ok();
+    let starts = |text: &String| effective_config(SOURCES[0].1(row.name, text)).is_ok();
     candidates.into_iter().find(starts).unwrap_or_else(|| panic!("{} needs a row in SAMPLES", row.name))
 }
 
@@ -127,23 +127,24 @@ fn spellings(row: &SettingRow, text: &str) -> Vec<String> {
 
 #[test]
 fn every_spelling_and_every_source_give_the_same_value() {
-    let plain = in_force(Sources::default()).unwrap();
+    let plain = effective_config(Sources::default()).unwrap();
     let mut defaults = Vec::new();
     for row in BROKER_ROWS.iter().filter(|row| row.name != "config.providers") {
         if let [refusal] = &super::startup::misplaced_requests(|key| key == row.name)[..] {
-            let given = in_force(SOURCES[0].1(row.name, row.default.unwrap_or_default()));
+            let given = effective_config(SOURCES[0].1(row.name, row.default.unwrap_or_default()));
             assert!(given.is_err_and(|why| why.contains(refusal)), "{} is an order, and no start takes it", row.name);
             continue;
         }
         let text = sample(row);
-        let sampled = in_force(SOURCES[0].1(row.name, &text)).unwrap();
+        let sampled = effective_config(SOURCES[0].1(row.name, &text)).unwrap();
         let expected = typed(sampled.broker());
         if expected == typed(plain.broker()) && later_settings(&sampled) == later_settings(&plain) {
             defaults.push(row.name);
         }
         for spelling in spellings(row, &text) {
             for (source, sources) in SOURCES {
-                let found = in_force(sources(row.name, &spelling)).unwrap_or_else(|why| panic!("{source}: {why}"));
+                let found =
+                    effective_config(sources(row.name, &spelling)).unwrap_or_else(|why| panic!("{source}: {why}"));
                 assert!(typed(found.broker()) == expected, "{}={spelling:?} in {source}", row.name);
             }
             let dynamic = |text: &str| {
@@ -161,15 +162,15 @@ fn every_spelling_and_every_source_give_the_same_value() {
 
 #[test]
 fn a_listener_has_the_same_value_as_the_broker() {
-    let plain = in_force(Sources::default()).unwrap();
+    let plain = effective_config(Sources::default()).unwrap();
     for row in BROKER_ROWS.iter().filter(|row| row.name.starts_with("ssl.") || row.name.starts_with("sasl.")) {
         let text = sample(row);
         let key = format!("listener.name.plaintext.{}", row.name);
-        let expected = typed(in_force(SOURCES[0].1(row.name, &text)).unwrap().broker());
+        let expected = typed(effective_config(SOURCES[0].1(row.name, &text)).unwrap().broker());
         for spelling in spellings(row, &text) {
             let values = BTreeMap::from([(key.clone(), spelling.clone())]);
             let mut configs =
-                SOURCES.map(|(source, sources)| (source, in_force(sources(&key, &spelling)).unwrap())).to_vec();
+                SOURCES.map(|(source, sources)| (source, effective_config(sources(&key, &spelling)).unwrap())).to_vec();
             match plain.check_broker_dynamic(DynamicScope::Broker, &values) {
                 Ok(()) => configs.push(("kafka-configs", plain.with_dynamic(&BTreeMap::new(), &values))),
                 Err(why) => assert!(why.ends_with("it is read only at startup"), "{why}"),

@@ -49,15 +49,15 @@ pub fn misplaced_requests(given: impl Fn(&str) -> bool) -> Vec<String> {
 }
 
 /// Whether a constraint holds, and the message to report if it does not.
-type Demand = (bool, String);
+type ConfigConstraint = (bool, String);
 
-fn ids(broker: &BrokerSettings) -> Vec<Demand> {
+fn ids(broker: &BrokerSettings) -> Vec<ConfigConstraint> {
     let why = "You must set `node.id` to the same value as `broker.id`.";
     let negative = format!("broker.id must not be negative, but is {}", broker.broker_id);
     vec![(broker.node_id == broker.broker_id, why.into()), (broker.broker_id >= 0, negative)]
 }
 
-fn logs(broker: &BrokerSettings) -> Vec<Demand> {
+fn logs(broker: &BrokerSettings) -> Vec<ConfigConstraint> {
     let hours = |hours: i32| i64::from(hours) * HOUR_MS;
     let roll_ms = broker.log_roll_ms.unwrap_or(hours(broker.log_roll_hours));
     let jitter_ms = broker.log_roll_jitter_ms.unwrap_or(hours(broker.log_roll_jitter_hours));
@@ -84,7 +84,7 @@ pub fn lag_conflict(least_ms: i64, most_ms: i64) -> String {
     format!("conflict topic config setting min.compaction.lag.ms ({least_ms}) > max.compaction.lag.ms ({most_ms})")
 }
 
-fn replication(broker: &BrokerSettings) -> Vec<Demand> {
+fn replication(broker: &BrokerSettings) -> Vec<ConfigConstraint> {
     let wait_ms = broker.replica_fetch_wait_max_ms;
     let socket = "replica.socket.timeout.ms should always be at least replica.fetch.wait.max.ms to prevent unnecessary \
                   socket timeouts";
@@ -96,7 +96,7 @@ fn replication(broker: &BrokerSettings) -> Vec<Demand> {
     ]
 }
 
-fn network(broker: &BrokerSettings) -> Vec<Demand> {
+fn network(broker: &BrokerSettings) -> Vec<ConfigConstraint> {
     let queued = broker.queued_max_request_bytes;
     let request = i64::from(broker.socket_request_max_bytes);
     let no_overrides = broker.max_connections_per_ip_overrides.is_empty();
@@ -123,7 +123,7 @@ fn network(broker: &BrokerSettings) -> Vec<Demand> {
 }
 
 /// Checks the settings of the metadata quorum (`KafkaConfig.validateValues`).
-fn quorum(broker: &BrokerSettings) -> Vec<Demand> {
+fn quorum(broker: &BrokerSettings) -> Vec<ConfigConstraint> {
     let has = |role: &str| broker.process_roles.iter().any(|one| one == role);
     // Entries that do not parse were already rejected by validation.
     let voters = voter_ids(&broker.controller_quorum_voters).unwrap_or_default();
@@ -161,7 +161,7 @@ pub fn is_alone(broker: &BrokerSettings) -> bool {
         && broker.process_roles.iter().any(|role| role == "controller")
 }
 
-fn authorizer(broker: &BrokerSettings) -> Vec<Demand> {
+fn authorizer(broker: &BrokerSettings) -> Vec<ConfigConstraint> {
     let entries = broker.super_users.split(';').map(str::trim);
     let nameless = entries.filter(|user| !user.is_empty()).find(|user| !user.contains(':'));
     let unnamed = format!(

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use regex::{Regex, RegexBuilder};
 
-use super::describe::Described;
+use super::describe::DescribedSetting;
 use super::layers::{Config, SettingSource};
 use super::table::{SUBSCRIPTION_ROWS, SettingRow, SubscriptionSettings, subscription_row};
 use ottla_base::error::{ApiError, ErrorCode};
@@ -95,8 +95,8 @@ impl Config {
     }
 
     /// Describes every setting of a subscription, for DescribeConfigs.
-    pub fn describe_subscription(&self, settings: &BTreeMap<String, String>) -> Vec<Described> {
-        let describe = |row: &'static SettingRow| self.describe_own(row, settings, SettingSource::Subscription);
+    pub fn describe_subscription(&self, settings: &BTreeMap<String, String>) -> Vec<DescribedSetting> {
+        let describe = |row: &'static SettingRow| self.describe_override(row, settings, SettingSource::Subscription);
         SUBSCRIPTION_ROWS.iter().map(describe).collect()
     }
 }

@@ -9,7 +9,7 @@ use std::fmt;
 
 use super::schema_settings::SubjectStrategy;
 use super::typed::{
-    ClassName, CleanupPolicy, ClientCertificates, CompressionType, Password, TimestampType, Typed, typed,
+    ClassName, CleanupPolicy, CompressionType, Password, SslClientAuth, TimestampType, TypedSetting, typed,
 };
 use super::value::{SettingType, SettingValue, Valid, invalid};
 use super::{honoured_values, rules};
@@ -33,7 +33,7 @@ pub enum Update {
 
 /// How far Ottla supports a setting.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Honoured {
+pub enum SettingSupport {
     /// The setting works as in Kafka.
     Yes,
     /// The setting is partly supported. The text describes how.
@@ -60,7 +60,7 @@ pub struct SettingRow {
     /// For a topic setting, the broker keys that supply its default. The first that has a value wins. Each key is
     /// paired with the number of milliseconds in its unit, where 1 means that the value is used as it is.
     pub synonyms: &'static [(&'static str, i64)],
-    pub honoured: Honoured,
+    pub honoured: SettingSupport,
     /// One sentence for DescribeConfigs and the manual.
     pub help: &'static str,
 }
@@ -210,7 +210,7 @@ macro_rules! settings {
                 name: $name,
                 is_hidden: is_hidden!($($hidden)?),
                 section: $section,
-                kind: <$ty as Typed>::KIND,
+                kind: <$ty as TypedSetting>::KIND,
                 default: default_of!($default),
                 valid: $valid,
                 update: Update::$update,
@@ -222,7 +222,7 @@ macro_rules! settings {
     };
 }
 
-use Honoured::{Ignored, Partly, Yes};
+use SettingSupport::{Ignored, Partly, Yes};
 use Valid::{
     Any, AtLeast, Between, Custom, Distinct, DistinctNonEmpty, ListOf, NonEmptyListOf, OneOf, OneOfAnyCase, Ratio,
 };
@@ -231,7 +231,7 @@ const MINUTE_MS: i64 = 60_000;
 const HOUR_MS: i64 = 60 * MINUTE_MS;
 
 const PROTOCOLS: &[&str] = &["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
-const EACH_TO_ITSELF: &str = "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT";
+const DEFAULT_PROTOCOL_MAP: &str = "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT";
 const PRINCIPAL_BUILDER: &str = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
 const REMOTE_METADATA: &str = "org.apache.kafka.server.log.remote.metadata.storage.TopicBasedRemoteLogMetadataManager";
 const JWT_RETRIEVER: &str = "org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever";
@@ -256,7 +256,7 @@ const THROTTLED: &str = "[partitionId]:[brokerId],... or *";
 // Why a setting has no effect.
 const THREADS: &str = "Ottla has one shared thread pool instead of Kafka's separate pools";
 const NO_RELOGIN: &str = "Ottla requests a ticket from the KDC when a new connection needs one";
-const OF_KAFKA: &str =
+const ONLY_BUILT_IN: &str =
     "only Kafka's built-in classes and Strimzi's OAuth classes are recognized; startup fails with any other class";
 const OF_JAVA: &str = "Java's standard values for this setting are accepted and ignored; startup fails with any other \
     value";
@@ -278,7 +278,7 @@ const METADATA_LOG: &str = "the controller quorum snapshots and prunes the metad
 const TIER_OWN: &str = "tiered storage is built in and does not use plugins; see ottla.tier.url";
 const TIER_POOLS: &str = "tiered storage does not use dedicated thread pools";
 const TIER_RATES: &str = "Ottla enforces tiered storage quotas without averaging over time windows";
-const CHECKED_WHEN_PRODUCED: Honoured = Partly(
+const CHECKED_WHEN_PRODUCED: SettingSupport = Partly(
     "the decompressed size is checked only when records are produced, not during compaction or timestamp \
             lookups",
 );
@@ -483,7 +483,7 @@ settings! {
             "The addresses to listen on, in the form NAME://host:port. An empty host binds to all interfaces.";
         "advertised.listeners" advertised_listeners: Option<Vec<String>> = null, DistinctNonEmpty, ReadOnly, Yes,
             "The addresses that the broker advertises to clients. Defaults to the addresses in `listeners`.";
-        "listener.security.protocol.map" listener_security_protocol_map: String = EACH_TO_ITSELF, Any, PerBroker,
+        "listener.security.protocol.map" listener_security_protocol_map: String = DEFAULT_PROTOCOL_MAP, Any, PerBroker,
             Partly("changes require a restart"),
             "The security protocol of each listener, as NAME:PROTOCOL pairs.";
         "inter.broker.listener.name" inter_broker_listener_name: Option<String> = null, Any, ReadOnly,
@@ -1135,7 +1135,7 @@ settings! {
              error.";
     }
     section "Security" {
-        "authorizer.class.name" authorizer_class_name: String = "", Any, ReadOnly, Partly(OF_KAFKA),
+        "authorizer.class.name" authorizer_class_name: String = "", Any, ReadOnly, Partly(ONLY_BUILT_IN),
             "The authorizer that enforces ACLs. If empty, authorization is disabled.";
         hidden "super.users" super_users: String = "", Any, ReadOnly, Yes,
             "The principals that are authorized for all operations, separated by semicolons.";
@@ -1143,7 +1143,7 @@ settings! {
             Yes,
             "Whether all principals can access a resource that has no ACLs.";
         "principal.builder.class" principal_builder_class: ClassName = PRINCIPAL_BUILDER, Any, PerBroker,
-            Partly(OF_KAFKA),
+            Partly(ONLY_BUILT_IN),
             "The class that determines the principal of a connection.";
         "sasl.enabled.mechanisms" sasl_enabled_mechanisms: Vec<String> = "GSSAPI", Distinct, PerBroker, Yes,
             "The SASL mechanisms offered to clients.";
@@ -1157,7 +1157,7 @@ settings! {
             Partly("only the PLAIN, SCRAM, OAUTHBEARER and Kerberos login modules are supported"),
             "The JAAS login modules and their options, including credentials.";
         "sasl.server.callback.handler.class" sasl_server_callback_handler_class: Option<ClassName> = null, Any,
-            ReadOnly, Partly(OF_KAFKA),
+            ReadOnly, Partly(ONLY_BUILT_IN),
             "The callback handler class that verifies SASL credentials.";
         "sasl.kerberos.service.name" sasl_kerberos_service_name: Option<String> = null, Any, PerBroker,
             Yes,
@@ -1181,7 +1181,7 @@ settings! {
         "sasl.oauthbearer.clock.skew.seconds" sasl_oauthbearer_clock_skew_seconds: i32 = "30", Any, ReadOnly,
             Yes,
             "The clock skew tolerated when validating a token.";
-        "ssl.client.auth" ssl_client_auth: ClientCertificates = "none", OneOf(&["required", "requested", "none"]),
+        "ssl.client.auth" ssl_client_auth: SslClientAuth = "none", OneOf(&["required", "requested", "none"]),
             PerBroker, Yes,
             "Whether clients must present a certificate (mutual TLS).";
         "ssl.protocol" ssl_protocol: String = "TLSv1.3", Any, PerBroker, Yes,
@@ -1407,7 +1407,7 @@ settings! {
             remote_log_storage_manager_impl_prefix: String = "rsm.config.", Any, ReadOnly, Ignored(TIER_OWN),
             "The prefix of the settings passed to the remote storage plugin.";
         "sasl.client.callback.handler.class"
-            sasl_client_callback_handler_class: Option<ClassName> = null, Any, ReadOnly, Partly(OF_KAFKA),
+            sasl_client_callback_handler_class: Option<ClassName> = null, Any, ReadOnly, Partly(ONLY_BUILT_IN),
             "The callback handler class for outgoing SASL connections.";
         "sasl.kerberos.kinit.cmd" sasl_kerberos_kinit_cmd: String = "/usr/bin/kinit", Any, PerBroker,
             Ignored(NO_RELOGIN),
@@ -1426,9 +1426,9 @@ settings! {
             sasl_kerberos_ticket_renew_window_factor: f64 = "0.8", Any, PerBroker, Yes,
             "The fraction of a Kerberos ticket's lifetime after which it is renewed.";
         "sasl.login.callback.handler.class"
-            sasl_login_callback_handler_class: Option<ClassName> = null, Any, ReadOnly, Partly(OF_KAFKA),
+            sasl_login_callback_handler_class: Option<ClassName> = null, Any, ReadOnly, Partly(ONLY_BUILT_IN),
             "The callback handler class that supplies credentials for a SASL login.";
-        "sasl.login.class" sasl_login_class: Option<ClassName> = null, Any, ReadOnly, Partly(OF_KAFKA),
+        "sasl.login.class" sasl_login_class: Option<ClassName> = null, Any, ReadOnly, Partly(ONLY_BUILT_IN),
             "The class that performs the SASL login.";
         "sasl.login.connect.timeout.ms" sasl_login_connect_timeout_ms: Option<i32> = null, Any, ReadOnly,
             Yes,
@@ -1510,10 +1510,10 @@ settings! {
             sasl_oauthbearer_jwks_endpoint_retry_backoff_ms: i64 = "100", Any, ReadOnly, Yes,
             "The initial backoff after a failed JWKS request. It doubles with each retry.";
         "sasl.oauthbearer.jwt.retriever.class"
-            sasl_oauthbearer_jwt_retriever_class: ClassName = JWT_RETRIEVER, Any, ReadOnly, Partly(OF_KAFKA),
+            sasl_oauthbearer_jwt_retriever_class: ClassName = JWT_RETRIEVER, Any, ReadOnly, Partly(ONLY_BUILT_IN),
             "The class that obtains tokens.";
         "sasl.oauthbearer.jwt.validator.class"
-            sasl_oauthbearer_jwt_validator_class: ClassName = JWT_VALIDATOR, Any, ReadOnly, Partly(OF_KAFKA),
+            sasl_oauthbearer_jwt_validator_class: ClassName = JWT_VALIDATOR, Any, ReadOnly, Partly(ONLY_BUILT_IN),
             "The class that validates tokens.";
         "sasl.oauthbearer.scope" sasl_oauthbearer_scope: Option<String> = null, Any, ReadOnly, Yes,
             "The scope to request from the identity provider.";
@@ -1529,7 +1529,7 @@ settings! {
         "security.providers" security_providers: Option<String> = null, Any, ReadOnly, Partly(REFUSED),
             "The Java classes that create security providers.";
         "ssl.engine.factory.class" ssl_engine_factory_class: Option<ClassName> = null, Any, PerBroker,
-            Partly(OF_KAFKA),
+            Partly(ONLY_BUILT_IN),
             "The class that creates TLS engines.";
         "ssl.keymanager.algorithm" ssl_keymanager_algorithm: String = "SunX509", Any, PerBroker, Partly(OF_JAVA),
             "The Java key manager algorithm for TLS.";

@@ -7,9 +7,9 @@ use super::table::TopicSettings;
 use super::value::invalid;
 
 /// The local retention value that means "use the overall retention of both tiers".
-const AS_RETENTION: i64 = -2;
+const USE_RETENTION: i64 = -2;
 /// The copy lag value that means "use the local retention".
-const AS_LOCAL_RETENTION: i64 = -1;
+const USE_LOCAL_RETENTION: i64 = -1;
 const UNLIMITED: i64 = -1;
 /// The size of an entry in Kafka's time index. A batch has at most one entry.
 const TIME_ENTRY_BYTES: i64 = 12;
@@ -90,11 +90,11 @@ impl TierLimits {
     }
 
     fn local(&self) -> i64 {
-        if self.local == AS_RETENTION { self.retention } else { self.local }
+        if self.local == USE_RETENTION { self.retention } else { self.local }
     }
 
     fn lag(&self) -> i64 {
-        if self.lag == AS_LOCAL_RETENTION { self.local() } else { self.lag }
+        if self.lag == USE_LOCAL_RETENTION { self.local() } else { self.lag }
     }
 
     /// `prefix` turns a topic key into the corresponding broker key.

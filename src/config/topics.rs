@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::describe::{Described, Synonym};
+use super::describe::{DescribedSetting, Synonym};
 use super::foreign_topics;
 use super::layers::{Config, SettingSource};
 use super::queues::DelaySettings;
@@ -18,7 +18,7 @@ use ottla_base::ids::{JOB_ARCHIVE_TOPIC, internal_topics};
 impl Config {
     /// Returns a topic's settings with `overrides` applied on top of the broker's defaults.
     pub fn topic(&self, overrides: &BTreeMap<String, String>) -> TopicSettings {
-        let mut settings = TopicSettings::read(&|name: &str| self.own_or_inherited(topic_row(name)?, overrides));
+        let mut settings = TopicSettings::read(&|name: &str| self.override_or_inherited(topic_row(name)?, overrides));
         if let Some(bytes) = settings.internal_segment_bytes {
             settings.segment_bytes = bytes;
         }
@@ -55,7 +55,7 @@ impl Config {
     }
 
     /// Describes every setting of a topic with these overrides, for DescribeConfigs.
-    pub fn describe_topic(&self, overrides: &BTreeMap<String, String>) -> Vec<Described> {
+    pub fn describe_topic(&self, overrides: &BTreeMap<String, String>) -> Vec<DescribedSetting> {
         let listed = TOPIC_ROWS.iter().filter(|row| !row.is_hidden || overrides.contains_key(row.name));
         let foreign = overrides.iter().filter(|(name, _)| foreign_topics::is_foreign(name)).map(|(name, value)| {
             let name = name.clone();
@@ -64,19 +64,19 @@ impl Config {
             let synonyms = vec![Synonym { name: name.clone(), value: value.clone(), source }];
             let kind = SettingType::String.code();
             let documentation = "Accepted for compatibility; has no effect.";
-            Described { name, value, read_only: false, source, sensitive: false, kind, documentation, synonyms }
+            DescribedSetting { name, value, read_only: false, source, sensitive: false, kind, documentation, synonyms }
         });
-        listed.map(|row| self.describe_own(row, overrides, SettingSource::Topic)).chain(foreign).collect()
+        listed.map(|row| self.describe_override(row, overrides, SettingSource::Topic)).chain(foreign).collect()
     }
 
     /// Describes one setting of a resource whose overrides have the source `of`.
-    pub(super) fn describe_own(
+    pub(super) fn describe_override(
         &self,
         row: &SettingRow,
         overrides: &BTreeMap<String, String>,
         of: SettingSource,
-    ) -> Described {
-        let value = self.own_or_inherited(row, overrides).map(|text| row.printed(&text));
+    ) -> DescribedSetting {
+        let value = self.override_or_inherited(row, overrides).map(|text| row.printed(&text));
         let mut synonyms = Vec::new();
         if own(row, overrides).is_some() {
             synonyms.push(Synonym { name: row.name.to_owned(), value: value.clone(), source: of.code() });
@@ -84,7 +84,7 @@ impl Config {
         if let Some((key, _)) = row.synonyms.first() {
             synonyms.extend(self.synonyms(key, row.sensitive()));
         }
-        Described {
+        DescribedSetting {
             name: row.name.to_owned(),
             value,
             read_only: false,
@@ -98,9 +98,16 @@ impl Config {
 
     /// The raw value of a resource's key: its override, otherwise the value of the first broker key in the synonym
     /// chain that has one, otherwise the default.
-    pub(super) fn own_or_inherited(&self, row: &SettingRow, overrides: &BTreeMap<String, String>) -> Option<String> {
-        let inherited =
-            || row.synonyms.iter().find_map(|(key, unit_ms)| Some(in_units(row, self.text_or_default(key)?, *unit_ms)));
+    pub(super) fn override_or_inherited(
+        &self,
+        row: &SettingRow,
+        overrides: &BTreeMap<String, String>,
+    ) -> Option<String> {
+        let inherited = || {
+            row.synonyms
+                .iter()
+                .find_map(|(key, unit_ms)| Some(to_topic_units(row, self.text_or_default(key)?, *unit_ms)))
+        };
         own(row, overrides).cloned().or_else(inherited).or_else(|| row.default.map(str::to_owned))
     }
 }
@@ -125,7 +132,7 @@ fn own<'a>(row: &SettingRow, overrides: &'a BTreeMap<String, String>) -> Option<
 
 /// Converts a broker value to the form of the topic key: in milliseconds, and clamped to that key's minimum, because
 /// every negative broker retention means unlimited.
-fn in_units(row: &SettingRow, text: &str, unit_ms: i64) -> String {
+fn to_topic_units(row: &SettingRow, text: &str, unit_ms: i64) -> String {
     let (SettingType::Long, Ok(number)) = (row.kind, text.trim().parse::<i64>()) else { return text.to_owned() };
     let number = number.saturating_mul(unit_ms);
     match row.valid {

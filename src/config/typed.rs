@@ -8,7 +8,7 @@ use std::fmt;
 use super::value::{SettingType, SettingValue};
 
 /// A Rust type that a setting can have.
-pub trait Typed: Sized {
+pub trait TypedSetting: Sized {
     /// What its text is parsed as.
     const KIND: SettingType;
 
@@ -23,7 +23,7 @@ pub trait Typed: Sized {
 
 /// Returns the typed value of key `name`: its text, otherwise its default, otherwise null. Text that does not parse is
 /// treated as absent. A default that does not parse is a bug in the table.
-pub fn typed<T: Typed>(name: &str, text: Option<String>, default: Option<&str>) -> T {
+pub fn typed<T: TypedSetting>(name: &str, text: Option<String>, default: Option<&str>) -> T {
     let read = |text: &str| T::KIND.parse(text).ok().and_then(T::from_value);
     text.as_deref()
         .and_then(read)
@@ -32,7 +32,7 @@ pub fn typed<T: Typed>(name: &str, text: Option<String>, default: Option<&str>) 
         .unwrap_or_else(|| panic!("the default of {name} does not fit its type"))
 }
 
-impl<T: Typed> Typed for Option<T> {
+impl<T: TypedSetting> TypedSetting for Option<T> {
     const KIND: SettingType = T::KIND;
 
     fn from_value(value: SettingValue) -> Option<Self> {
@@ -44,7 +44,7 @@ impl<T: Typed> Typed for Option<T> {
     }
 }
 
-impl Typed for bool {
+impl TypedSetting for bool {
     const KIND: SettingType = SettingType::Boolean;
 
     fn from_value(value: SettingValue) -> Option<Self> {
@@ -52,7 +52,7 @@ impl Typed for bool {
     }
 }
 
-impl Typed for i16 {
+impl TypedSetting for i16 {
     const KIND: SettingType = SettingType::Short;
 
     fn from_value(value: SettingValue) -> Option<Self> {
@@ -60,7 +60,7 @@ impl Typed for i16 {
     }
 }
 
-impl Typed for i32 {
+impl TypedSetting for i32 {
     const KIND: SettingType = SettingType::Int;
 
     fn from_value(value: SettingValue) -> Option<Self> {
@@ -68,7 +68,7 @@ impl Typed for i32 {
     }
 }
 
-impl Typed for i64 {
+impl TypedSetting for i64 {
     const KIND: SettingType = SettingType::Long;
 
     fn from_value(value: SettingValue) -> Option<Self> {
@@ -76,7 +76,7 @@ impl Typed for i64 {
     }
 }
 
-impl Typed for f64 {
+impl TypedSetting for f64 {
     const KIND: SettingType = SettingType::Double;
 
     fn from_value(value: SettingValue) -> Option<Self> {
@@ -84,7 +84,7 @@ impl Typed for f64 {
     }
 }
 
-impl Typed for String {
+impl TypedSetting for String {
     const KIND: SettingType = SettingType::String;
 
     fn from_value(value: SettingValue) -> Option<Self> {
@@ -92,7 +92,7 @@ impl Typed for String {
     }
 }
 
-impl Typed for Vec<String> {
+impl TypedSetting for Vec<String> {
     const KIND: SettingType = SettingType::List;
 
     fn from_value(value: SettingValue) -> Option<Self> {
@@ -104,7 +104,7 @@ impl Typed for Vec<String> {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClassName(pub String);
 
-impl Typed for ClassName {
+impl TypedSetting for ClassName {
     const KIND: SettingType = SettingType::Class;
 
     fn from_value(value: SettingValue) -> Option<Self> {
@@ -133,7 +133,7 @@ impl fmt::Debug for Password {
     }
 }
 
-impl Typed for Password {
+impl TypedSetting for Password {
     const KIND: SettingType = SettingType::Password;
 
     fn from_value(value: SettingValue) -> Option<Self> {
@@ -143,20 +143,20 @@ impl Typed for Password {
 
 /// Whether clients must present a certificate (`ssl.client.auth`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ClientCertificates {
+pub enum SslClientAuth {
     None,
     Requested,
     Required,
 }
 
-impl Typed for ClientCertificates {
+impl TypedSetting for SslClientAuth {
     const KIND: SettingType = SettingType::String;
 
     fn from_value(value: SettingValue) -> Option<Self> {
         match String::from_value(value)?.as_str() {
-            "none" => Some(ClientCertificates::None),
-            "requested" => Some(ClientCertificates::Requested),
-            "required" => Some(ClientCertificates::Required),
+            "none" => Some(SslClientAuth::None),
+            "requested" => Some(SslClientAuth::Requested),
+            "required" => Some(SslClientAuth::Required),
             _ => None,
         }
     }
@@ -169,7 +169,7 @@ pub struct CleanupPolicy {
     pub compact: bool,
 }
 
-impl Typed for CleanupPolicy {
+impl TypedSetting for CleanupPolicy {
     const KIND: SettingType = SettingType::List;
 
     fn from_value(value: SettingValue) -> Option<Self> {
@@ -191,7 +191,7 @@ pub enum CompressionType {
     Zstd,
 }
 
-impl Typed for CompressionType {
+impl TypedSetting for CompressionType {
     const KIND: SettingType = SettingType::String;
 
     fn from_value(value: SettingValue) -> Option<Self> {
@@ -216,7 +216,7 @@ pub enum TimestampType {
     LogAppendTime,
 }
 
-impl Typed for TimestampType {
+impl TypedSetting for TimestampType {
     const KIND: SettingType = SettingType::String;
 
     fn from_value(value: SettingValue) -> Option<Self> {

@@ -77,7 +77,7 @@ impl fmt::Display for SettingValue {
         match self {
             SettingValue::Boolean(value) => write!(f, "{value}"),
             SettingValue::Whole(value) => write!(f, "{value}"),
-            SettingValue::Real(value) => f.write_str(&print_double(*value)),
+            SettingValue::Real(value) => f.write_str(&format_double(*value)),
             SettingValue::Text(value) => f.write_str(value),
             SettingValue::List(values) => f.write_str(&values.join(",")),
         }
@@ -238,7 +238,7 @@ fn parse_double(text: &str) -> Option<f64> {
 }
 
 /// Java's `Double.toString`: plain from 0.001 to 10 million, otherwise one digit, a point, and `E`.
-fn print_double(value: f64) -> String {
+fn format_double(value: f64) -> String {
     if value.is_nan() {
         return "NaN".into();
     }

@@ -43,7 +43,7 @@ const FAILOVER_DELAY_MAX: Duration = Duration::from_secs(1);
 pub struct ConnectStoreError(String);
 
 /// Why a read has no result.
-pub(crate) struct WorkerFailure {
+pub(crate) struct WorkerReadError {
     /// The HTTP status, if the worker responded.
     pub status: Option<u16>,
     pub message: String,
@@ -167,7 +167,7 @@ impl ConnectWorkers {
 
 impl WorkerSession<'_> {
     /// The error names the worker.
-    pub(crate) async fn read<T: DeserializeOwned>(&self, path: &str) -> Result<T, WorkerFailure> {
+    pub(crate) async fn read<T: DeserializeOwned>(&self, path: &str) -> Result<T, WorkerReadError> {
         self.read_from(self.current, path, RESPONSE_BYTES_MAX).await
     }
 
@@ -220,7 +220,7 @@ impl WorkerSession<'_> {
         index: usize,
         path: &str,
         bytes_max: usize,
-    ) -> Result<T, WorkerFailure> {
+    ) -> Result<T, WorkerReadError> {
         let ConnectWorkers { env, settings, authorization, .. } = self.workers;
         let base = &settings.urls[index];
         let url = format!("{base}{path}");
@@ -236,6 +236,6 @@ impl WorkerSession<'_> {
             Err(_) if env.now() >= self.deadline => Err(self.workers.timed_out()),
             Err(failure) => Err(failure.to_string()),
         };
-        parsed.map_err(|why| WorkerFailure { status, message: format!("{base}: {why}") })
+        parsed.map_err(|why| WorkerReadError { status, message: format!("{base}: {why}") })
     }
 }

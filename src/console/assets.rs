@@ -17,7 +17,7 @@ const FILES: [(&str, &str, &str); 3] = [
 ];
 
 /// An FNV-1a hash of the assets. It changes with their content, so browsers can cache them indefinitely.
-const EDITION: u32 = {
+const ASSETS_HASH: u32 = {
     let mut hash = 0x811c_9dc5_u32;
     let mut file = 0;
     while file < FILES.len() {
@@ -33,7 +33,7 @@ const EDITION: u32 = {
 
 /// The URL of an asset under `root`.
 pub(crate) fn asset_url(root: &str, name: &str) -> String {
-    format!("{root}assets/{name}?v={EDITION:08x}")
+    format!("{root}assets/{name}?v={ASSETS_HASH:08x}")
 }
 
 pub(crate) fn asset(name: &str) -> Option<WebResponse> {

@@ -9,8 +9,10 @@ use futures_util::{Stream, StreamExt};
 use maud::{Markup, html};
 
 use crate::kit::forms::read_form;
-use crate::kit::frame::PageFrame;
-use crate::kit::{ConsolePage, ConsoleState, Link, MenuEntry, PageFailure, PageOutcome, PageResponse, UPDATES, Visit};
+use crate::kit::frame::PageLayout;
+use crate::kit::{
+    ConsolePage, ConsoleState, Link, MenuEntry, PageContext, PageFailure, PageOutcome, PageResponse, UPDATES,
+};
 use crate::{assets, login, pages};
 use ottla_base::env::{BoxFuture, Env};
 use ottla_base::memory::FairPermit;
@@ -37,7 +39,7 @@ const HEADERS: [(&str, &str); 5] = [
 ];
 
 /// The dependencies that the node provides to the console.
-pub struct ConsoleParts {
+pub struct ConsoleDependencies {
     pub env: Env,
     pub node: i32,
     pub cluster_id: String,
@@ -52,8 +54,8 @@ pub struct Console {
 }
 
 impl Console {
-    pub fn new(parts: ConsoleParts) -> Arc<Console> {
-        let ConsoleParts { env, node, cluster_id, registry } = parts;
+    pub fn new(parts: ConsoleDependencies) -> Arc<Console> {
+        let ConsoleDependencies { env, node, cluster_id, registry } = parts;
         Arc::new(Console {
             state: Arc::new(ConsoleState::new(env, node, cluster_id, registry)),
             routes: OnceLock::new(),
@@ -85,7 +87,7 @@ impl Console {
         if request.method == Method::POST {
             log_form(&request, &caller, &outcome);
         }
-        let frame = PageFrame { request: &request, caller: &caller, state: &self.state };
+        let frame = PageLayout { request: &request, caller: &caller, state: &self.state };
         match outcome.unwrap_or_else(|failure| failure_page(&request, &failure).into()) {
             PageResponse::Page(page) => frame.respond(*page),
             PageResponse::Done { to, notice } => frame.redirect(&to, &notice),
@@ -108,7 +110,7 @@ impl Console {
         &self,
         request: &mut SiteRequest,
         caller: Caller,
-    ) -> Result<(pages::PageHandler, Visit, Option<FairPermit>), WebError> {
+    ) -> Result<(pages::PageHandler, PageContext, Option<FairPermit>), WebError> {
         let routes = self.routes.get_or_init(pages::routes);
         let (route, parameters) = route_of(routes, request.method.as_str(), &request.path)?;
         let bytes_max = if route.path.ends_with("/records/new") { RECORD_FORM_BYTES_MAX } else { FORM_BYTES_MAX };
@@ -123,7 +125,7 @@ impl Console {
             Some(list) => Some(caller.reserve_list(list).await?),
             None => None,
         };
-        Ok((route.handler, Visit::new(&self.state, request, caller, parameters, form), memory))
+        Ok((route.handler, PageContext::new(&self.state, request, caller, parameters, form), memory))
     }
 }
 
@@ -151,7 +153,7 @@ fn while_logged_in<T: Send>(caller: Caller, items: impl Stream<Item = T>) -> imp
 fn log_form(request: &SiteRequest, caller: &Caller, outcome: &PageOutcome) {
     let principal = caller.name();
     let host = caller.host();
-    let page = format!("{:.1000}", Link::of_request("/", request).to_string());
+    let page = format!("{:.1000}", Link::from_request("/", request).to_string());
     let outcome = match outcome {
         Ok(PageResponse::Done { notice, .. }) => format!("{notice:.1000}"),
         Ok(PageResponse::Page(page)) => format!("status {}", page.status()),

@@ -21,4 +21,4 @@ mod kit;
 mod login;
 mod pages;
 
-pub use console::{Console, ConsoleParts};
+pub use console::{Console, ConsoleDependencies};

@@ -20,7 +20,7 @@ pub(crate) fn has_route(request: &SiteRequest) -> bool {
 }
 
 pub(crate) async fn respond(mut request: SiteRequest) -> WebResponse {
-    let next = own_path(request.query.get("next").unwrap_or_default());
+    let next = safe_redirect_path(request.query.get("next").unwrap_or_default());
     let there = format!("{}{next}", request.caller.root);
     let outcome = match (request.method.as_str(), request.path[0].as_str()) {
         ("GET", "login") if request.caller.caller.is_some() => Ok(see_other(&there)),
@@ -35,12 +35,14 @@ pub(crate) async fn respond(mut request: SiteRequest) -> WebResponse {
         // The identity provider redirects the browser here after a logout.
         ("GET", "oidc") if request.query.pairs().next().is_none() => Ok(go_on(&request, "")),
         ("GET", "oidc-login") => {
-            let left = request.caller.leave_for_provider(&next).await;
+            let left = request.caller.start_oidc_login(&next).await;
             left.map(|(url, cookie)| see_other(&url).with_header("set-cookie", &cookie))
         }
-        ("GET", "oidc") => Visitor::return_from_provider(&request).await.map(|(cookie, next)| {
+        ("GET", "oidc") => Visitor::finish_oidc_login(&request).await.map(|(cookie, next)| {
             let spent = request.caller.set_cookie("login", "");
-            go_on(&request, &own_path(&next)).with_header("set-cookie", &cookie).with_header("set-cookie", &spent)
+            go_on(&request, &safe_redirect_path(&next))
+                .with_header("set-cookie", &cookie)
+                .with_header("set-cookie", &spent)
         }),
         _ => Err(WebError::new(405, "HTTP 405 Method Not Allowed")),
     };
@@ -50,12 +52,12 @@ pub(crate) async fn respond(mut request: SiteRequest) -> WebResponse {
 /// Responds to an unauthenticated request for a page that requires a login.
 pub(crate) fn require_login(request: &SiteRequest) -> WebResponse {
     let is_get = request.method == Method::GET;
-    let next = if is_get { Link::of_request("", request).to_string() } else { String::new() };
+    let next = if is_get { Link::from_request("", request).to_string() } else { String::new() };
     let is_page = request.header("accept").is_some_and(|types| types.contains("text/html") && !types.contains(UPDATES));
-    match (request.caller.is_from_elsewhere, is_page) {
+    match (request.caller.is_cross_site, is_page) {
         (true, _) => go_on(request, &next),
         (_, true) if is_get => see_other(&Link::new(&request.caller.root, &["login"]).with("next", next).to_string()),
-        _ => page(request, &own_path(&next), "", Some(&WebError::new(401, "Log in to continue"))),
+        _ => page(request, &safe_redirect_path(&next), "", Some(&WebError::new(401, "Log in to continue"))),
     }
 }
 
@@ -91,7 +93,7 @@ fn leave(request: &SiteRequest, there: &str, label: &str) -> WebResponse {
 }
 
 fn page(request: &SiteRequest, next: &str, user: &str, refused: Option<&WebError>) -> WebResponse {
-    let ways = request.caller.login_ways();
+    let ways = request.caller.login_methods();
     let root = &request.caller.root;
     let to = |path: &str| Link::new(root, &[path]).with("next", next);
     let body: Markup = html! {
@@ -133,7 +135,7 @@ fn page(request: &SiteRequest, next: &str, user: &str, refused: Option<&WebError
 
 /// Returns `next` if it is a path under the console's root in the format that [`Link`] produces, and otherwise the path
 /// of the overview.
-fn own_path(next: &str) -> String {
+fn safe_redirect_path(next: &str) -> String {
     let path = next.split('?').next().unwrap_or_default();
     let is_plain = next.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._~%/?&=".contains(&byte));
     let leaves = |segment: &str| segment.to_ascii_lowercase().replace("%2e", ".").trim_matches('.').is_empty();
@@ -148,10 +150,10 @@ mod tests {
     #[test]
     fn a_login_leads_nowhere_but_into_the_console() {
         for own in ["topics", "topics/a.b/records?from=0&q=..%2F"] {
-            assert_eq!(own_path(own), own);
+            assert_eq!(safe_redirect_path(own), own);
         }
         for foreign in ["//a.example", "/a", "https://a.example", "../admin", "a/%2E%2e/b", "\\\\a", "a\r\nb: c"] {
-            assert_eq!(own_path(foreign), "", "{foreign}");
+            assert_eq!(safe_redirect_path(foreign), "", "{foreign}");
         }
     }
 }

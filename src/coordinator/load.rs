@@ -11,7 +11,7 @@ use bytes::Bytes;
 use super::shard::{Journal, Shard};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::Offset;
-use ottla_records::{BatchHeader, EndMarker, Record, RecordChoice};
+use ottla_records::{BatchHeader, BatchRecordSelection, EndMarker, Record};
 
 /// How much of the journal is read at once.
 const READ_BYTES: usize = 1 << 20;
@@ -84,7 +84,7 @@ fn replay_batch<S: Shard>(shard: &mut S, from: Offset, header: &BatchHeader, bat
         }
         Ok(())
     };
-    let failure = ottla_records::visit_records(batch, &RecordChoice::since(from), |record| {
+    let failure = ottla_records::visit_records(batch, &BatchRecordSelection::since(from), |record| {
         replay(record.offset(header), record).map_or_else(ControlFlow::Break, ControlFlow::Continue)
     });
     failure.map_err(|error| error.to_string())?.map_or(Ok(()), Err)

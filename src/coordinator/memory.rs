@@ -10,9 +10,9 @@ use ottla_base::memory::MemoryBudget;
 
 /// The memory charged to the budget for one shard, in three parts: groups, members and producers.
 #[derive(Default)]
-pub(crate) struct CountedMemory([usize; 3]);
+pub(crate) struct ShardMemoryUsage([usize; 3]);
 
-impl CountedMemory {
+impl ShardMemoryUsage {
     /// Updates the charge to the current size of `shard`. An unknown shard type counts as zero.
     pub(crate) fn update(&mut self, shard: &dyn Any, budget: &MemoryBudget) {
         let [groups, members] = shard.downcast_ref().map_or([0, 0], GroupShard::bytes);

@@ -23,7 +23,7 @@ use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use super::load::{LoadFailure, load};
-use super::memory::CountedMemory;
+use super::memory::ShardMemoryUsage;
 use super::shard::{
     Decision, DecisionContext, Journal, OpenTransaction, RequestId, Shard, TimerChange, TransactionMarker,
 };
@@ -32,7 +32,7 @@ use ottla_base::env::{BoxFuture, Env};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, TopicPartition, WallMillis};
 use ottla_base::sabotage;
-use ottla_base::verified::Verified;
+use ottla_base::verified::TxnVerificationState;
 use ottla_config::Config;
 use ottla_image::ClusterImage;
 use ottla_records::BatchBuilder;
@@ -41,21 +41,21 @@ use ottla_records::BatchBuilder;
 /// which clients retry.
 pub const MAILBOX_REQUESTS_MAX: usize = 1024;
 /// Pause before a shard that failed is loaded again.
-const RELOAD_PAUSE: Duration = Duration::from_secs(1);
+const RELOAD_BACKOFF: Duration = Duration::from_secs(1);
 /// Pause before a timer fires again after the journal rejected its decision.
-const TIMER_RETRY_PAUSE: Duration = Duration::from_millis(500);
+const TIMER_RETRY_BACKOFF: Duration = Duration::from_millis(500);
 /// The maximum delay of a timer: ten years, which keeps `Instant` arithmetic from overflowing.
 const TIMER_DELAY_MS_MAX: i64 = 10 * 365 * 24 * 3600 * 1000;
 
 /// Returns the current image.
-pub type Images = Arc<dyn Fn() -> Arc<ClusterImage> + Send + Sync>;
+pub type ImageSupplier = Arc<dyn Fn() -> Arc<ClusterImage> + Send + Sync>;
 
 /// The options shared by all shards of one coordinator.
 pub struct CoordinatorOptions {
     pub env: Env,
     /// The internal topic that the shards live in.
     pub topic: &'static str,
-    pub images: Images,
+    pub images: ImageSupplier,
     pub config: Arc<ArcSwap<Config>>,
     /// The maximum time that a response waits for its records to be committed.
     pub commit_timeout: Duration,
@@ -146,7 +146,7 @@ impl ShardContext {
 }
 
 /// Why a shard stopped serving.
-enum ShardEnd {
+enum ShardStopReason {
     /// Every [`HostedShard`] was dropped.
     Unreachable,
     /// The journal has another leader, or its disk failed.
@@ -160,33 +160,36 @@ async fn run<S: Shard>(context: ShardContext, mut mailbox: mpsc::Receiver<ShardM
     loop {
         let outcome = AssertUnwindSafe(load_and_serve(&context, &mut mailbox)).catch_unwind().await;
         let reason = match outcome {
-            Ok(ShardEnd::Unreachable) => return,
-            Ok(ShardEnd::JournalLost(code)) => {
+            Ok(ShardStopReason::Unreachable) => return,
+            Ok(ShardStopReason::JournalLost(code)) => {
                 tracing::info!(shard = %context.name, %code, "coordinator partition unloaded");
                 return;
             }
-            Ok(ShardEnd::Failed(reason)) => reason,
-            Err(panic) => panic_text(&*panic),
+            Ok(ShardStopReason::Failed(reason)) => reason,
+            Err(panic) => panic_message(&*panic),
         };
         tracing::error!(shard = %context.name, %reason, "the coordinator failed, reloading this partition");
-        if refuse_during(&mut mailbox, context.env().sleep(RELOAD_PAUSE)).await.is_none() {
+        if reject_during(&mut mailbox, context.env().sleep(RELOAD_BACKOFF)).await.is_none() {
             return;
         }
     }
 }
 
-fn panic_text(panic: &(dyn Any + Send)) -> String {
+fn panic_message(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
     text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_else(|| "panic".to_owned())
 }
 
-async fn load_and_serve<S: Shard>(context: &ShardContext, mailbox: &mut mpsc::Receiver<ShardMessage<S>>) -> ShardEnd {
+async fn load_and_serve<S: Shard>(
+    context: &ShardContext,
+    mailbox: &mut mpsc::Receiver<ShardMessage<S>>,
+) -> ShardStopReason {
     let started = context.env().now();
-    let shard = match refuse_during(mailbox, load_committed(context)).await {
+    let shard = match reject_during(mailbox, load_committed(context)).await {
         Some(Ok(shard)) => shard,
-        Some(Err(LoadFailure::Journal(code))) if loses_journal(code) => return ShardEnd::JournalLost(code),
-        Some(Err(failure)) => return ShardEnd::Failed(failure.to_string()),
-        None => return ShardEnd::Unreachable,
+        Some(Err(LoadFailure::Journal(code))) if is_journal_lost(code) => return ShardStopReason::JournalLost(code),
+        Some(Err(failure)) => return ShardStopReason::Failed(failure.to_string()),
+        None => return ShardStopReason::Unreachable,
     };
     let took_ms = context.env().now().duration_since(started).as_millis() as u64;
     match context.journal.log_end() {
@@ -206,7 +209,7 @@ async fn load_committed<S: Shard>(context: &ShardContext) -> Result<S, LoadFailu
 
 /// Runs `work` and returns its output, rejecting requests in the meantime because the shard is loading. Returns `None`
 /// if the mailbox is closed.
-async fn refuse_during<S: Shard, T>(
+async fn reject_during<S: Shard, T>(
     mailbox: &mut mpsc::Receiver<ShardMessage<S>>,
     work: impl Future<Output = T>,
 ) -> Option<T> {
@@ -240,7 +243,7 @@ struct ServingShard<'a, S: Shard> {
     /// The pending wait for the offset of the first parked response to be committed.
     wait: Option<CommitWait>,
     /// The memory charged to the budget for this shard.
-    counted: CountedMemory,
+    counted: ShardMemoryUsage,
 }
 
 impl<S: Shard> Drop for ServingShard<'_, S> {
@@ -279,11 +282,11 @@ impl<'a, S: Shard> ServingShard<'a, S> {
             committed,
             parked,
             wait: None,
-            counted: CountedMemory::default(),
+            counted: ShardMemoryUsage::default(),
         }
     }
 
-    async fn serve(mut self, mailbox: &mut mpsc::Receiver<ShardMessage<S>>) -> ShardEnd {
+    async fn serve(mut self, mailbox: &mut mpsc::Receiver<ShardMessage<S>>) -> ShardStopReason {
         self.shard.begin(self.context.env().wall_ms());
         let timers = self.context.in_context(|context| self.shard.loaded(context));
         self.change_timers(timers);
@@ -294,17 +297,17 @@ impl<'a, S: Shard> ServingShard<'a, S> {
             // This fixed order ensures that responses are sent before new requests are read.
             let outcome = tokio::select! {
                 biased;
-                end = commit_passed(&mut self.wait) => self.release(end),
+                end = await_commit(&mut self.wait) => self.release(end),
                 () = sleep_until(self.context.env(), commit_deadline) => self.expire_parked(),
                 () = sleep_until(self.context.env(), timer_deadline) => self.fire_timer(),
                 message = mailbox.recv() => match message {
                     Some(ShardMessage::Request(request, reply)) => self.decide(request, reply),
                     Some(ShardMessage::WriteMarker(marker, reply)) => self.write_marker(marker, reply),
-                    None => return ShardEnd::Unreachable,
+                    None => return ShardStopReason::Unreachable,
                 },
             };
             if let Err(code) = outcome {
-                return ShardEnd::JournalLost(code);
+                return ShardStopReason::JournalLost(code);
             }
         }
     }
@@ -316,7 +319,7 @@ impl<'a, S: Shard> ServingShard<'a, S> {
         self.replies.insert(id, reply);
         let decision = self.context.in_context(|context| self.shard.decide(context, request, id));
         let Err(code) = self.carry_out(decision) else { return Ok(()) };
-        if loses_journal(code) {
+        if is_journal_lost(code) {
             return Err(code);
         }
         tracing::debug!(shard = %self.context.name, %code, "coordinator write rejected");
@@ -337,7 +340,7 @@ impl<'a, S: Shard> ServingShard<'a, S> {
                 }
                 self.reply_when_committed(move |outcome| _ = reply.send(outcome));
             }
-            Err(code) if loses_journal(code) => return Err(code),
+            Err(code) if is_journal_lost(code) => return Err(code),
             Err(code) => drop(reply.send(Err(code))),
         }
         Ok(())
@@ -349,12 +352,12 @@ impl<'a, S: Shard> ServingShard<'a, S> {
         let Some(timer) = self.timers.pop_due(now) else { return Ok(()) };
         let decision = self.context.in_context(|context| self.shard.expire(context, &timer));
         match self.carry_out(decision) {
-            Err(code) if !loses_journal(code) => {
+            Err(code) if !is_journal_lost(code) => {
                 tracing::warn!(
                     shard = %self.context.name, ?timer, %code,
                     "the coordinator could not write a state change triggered by a timeout; retrying"
                 );
-                self.timers.set(timer, now + TIMER_RETRY_PAUSE);
+                self.timers.set(timer, now + TIMER_RETRY_BACKOFF);
                 Ok(())
             }
             outcome => outcome,
@@ -403,7 +406,7 @@ impl<'a, S: Shard> ServingShard<'a, S> {
         if batch.len() > self.context.journal.max_batch_bytes() {
             return Err(ErrorCode::MessageTooLarge);
         }
-        let verified = transaction.map_or(Verified::Unchecked, |open| open.verified);
+        let verified = transaction.map_or(TxnVerificationState::Unchecked, |open| open.verified);
         self.context.journal.append(batch, verified)
     }
 
@@ -463,7 +466,7 @@ impl<'a, S: Shard> ServingShard<'a, S> {
 }
 
 /// Resolves with the awaited offset once it is committed. Never resolves if `wait` is `None`.
-async fn commit_passed(wait: &mut Option<CommitWait>) -> Result<Offset, ErrorCode> {
+async fn await_commit(wait: &mut Option<CommitWait>) -> Result<Offset, ErrorCode> {
     match wait {
         Some(wait) => (&mut wait.passed).await.map(|()| wait.end),
         None => pending().await,
@@ -486,7 +489,7 @@ fn instant_at(deadline_ms: WallMillis, wall_ms: WallMillis, now: Instant) -> Ins
 }
 
 /// True for error codes that mean that this broker can no longer write to the journal.
-fn loses_journal(code: ErrorCode) -> bool {
+fn is_journal_lost(code: ErrorCode) -> bool {
     use ErrorCode::*;
     matches!(
         code,
@@ -767,7 +770,7 @@ mod tests {
         assert_eq!(shard.send(put("a", "1")).await, Ok(None));
         assert_eq!(shard.send(ToyRequest::Break).await, Err(ErrorCode::NotCoordinator));
         assert_eq!(shard.send(ToyRequest::Look("a")).await, Err(ErrorCode::CoordinatorLoadInProgress));
-        env.sleep(RELOAD_PAUSE * 2).await;
+        env.sleep(RELOAD_BACKOFF * 2).await;
         assert_eq!(shard.send(ToyRequest::Look("a")).await, says("1"));
     }
 

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use ottla_base::env::BoxFuture;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, ProducerId, ProducerIdentity, WallMillis};
-use ottla_base::verified::Verified;
+use ottla_base::verified::TxnVerificationState;
 use ottla_config::Config;
 use ottla_image::ClusterImage;
 use ottla_records::Codec;
@@ -151,7 +151,7 @@ pub struct DecisionContext<'a> {
 pub struct OpenTransaction {
     pub producer: ProducerIdentity,
     /// The result of the earlier verification by the transaction coordinator.
-    pub verified: Verified,
+    pub verified: TxnVerificationState,
 }
 
 /// What happens to a timer.
@@ -168,7 +168,7 @@ pub enum TimerChange<T> {
 pub trait Journal: Send + Sync + 'static {
     /// Appends one batch atomically and returns the offset after it, or rejects it before an offset is assigned.
     /// `verified` applies to a batch that is part of a transaction.
-    fn append(&self, batch: Bytes, verified: Verified) -> Result<Offset, ErrorCode>;
+    fn append(&self, batch: Bytes, verified: TxnVerificationState) -> Result<Offset, ErrorCode>;
 
     /// Appends a marker and returns its offset; `None` if it is there already.
     fn append_marker(&self, marker: &TransactionMarker) -> Result<Option<Offset>, ErrorCode>;

@@ -20,7 +20,7 @@ pub trait Scripted: Shard<Record: PartialEq> {
     /// The directory of the state machine, which has its scripts in `scripts/`.
     const FOLDER: &'static str;
     /// False if old record versions lack fields, so that a record may not survive an encode/decode round trip.
-    const IS_READ_BACK_WHOLE: bool = true;
+    const IS_ROUND_TRIP_LOSSLESS: bool = true;
 
     /// Prepares the stage for the first line.
     fn set_up(stage: &mut Stage<Self>);
@@ -40,7 +40,7 @@ pub trait Scripted: Shard<Record: PartialEq> {
 }
 
 /// The entry at one offset of the journal.
-enum Entered<R> {
+enum ScriptJournalEntry<R> {
     Record(R, Option<ProducerId>),
     Marker { producer: ProducerId, committed: bool },
 }
@@ -54,7 +54,7 @@ pub struct Stage<S: Scripted> {
     config: Config,
     now: WallMillis,
     timers: BTreeMap<S::Timer, WallMillis>,
-    journal: Vec<Entered<S::Record>>,
+    journal: Vec<ScriptJournalEntry<S::Record>>,
     last_id: RequestId,
     /// The verbs of requests that have no response yet.
     pending: BTreeMap<RequestId, String>,
@@ -102,7 +102,7 @@ impl<S: Scripted> Stage<S> {
 
     /// Appends a transaction marker.
     pub fn end_transaction(&mut self, producer: ProducerId, committed: bool) {
-        self.enter(Entered::Marker { producer, committed });
+        self.enter(ScriptJournalEntry::Marker { producer, committed });
     }
 
     /// Applies a decision as the runtime does.
@@ -112,8 +112,8 @@ impl<S: Scripted> Stage<S> {
             self.said.push(S::show_record(&record));
             let (key, value) = S::encode(&record);
             let read = S::decode(key, value).expect("what is written is read back").expect("a known type");
-            assert!(read == record || !S::IS_READ_BACK_WHOLE, "what is written is read back");
-            self.enter(Entered::Record(record, transaction));
+            assert!(read == record || !S::IS_ROUND_TRIP_LOSSLESS, "what is written is read back");
+            self.enter(ScriptJournalEntry::Record(record, transaction));
         }
         if let Some(next) = decision.next {
             self.shard.adopt(next);
@@ -166,7 +166,7 @@ impl<S: Scripted> Stage<S> {
         shard
     }
 
-    fn enter(&mut self, entered: Entered<S::Record>) {
+    fn enter(&mut self, entered: ScriptJournalEntry<S::Record>) {
         replay(&mut self.shard, self.journal.len() as Offset, &entered);
         self.journal.push(entered);
     }
@@ -181,10 +181,10 @@ impl<S: Scripted> Stage<S> {
     }
 }
 
-fn replay<S: Shard>(shard: &mut S, offset: Offset, entered: &Entered<S::Record>) {
+fn replay<S: Shard>(shard: &mut S, offset: Offset, entered: &ScriptJournalEntry<S::Record>) {
     match entered {
-        Entered::Record(record, transaction) => shard.replay(offset, record.clone(), *transaction),
-        Entered::Marker { producer, committed } => shard.end_transaction(offset, *producer, *committed),
+        ScriptJournalEntry::Record(record, transaction) => shard.replay(offset, record.clone(), *transaction),
+        ScriptJournalEntry::Marker { producer, committed } => shard.end_transaction(offset, *producer, *committed),
     }
 }
 

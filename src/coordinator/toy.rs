@@ -17,7 +17,7 @@ use super::shard::{
 use ottla_base::env::{BoxFuture, Duplex, Env, Listener, Net};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, ProducerId, ProducerIdentity, WallMillis};
-use ottla_base::verified::Verified;
+use ottla_base::verified::TxnVerificationState;
 use ottla_config::{Config, Sources};
 use ottla_image::ClusterImage;
 use ottla_records::{BatchBuilder, BatchHeader, EndMarker, Timestamps, stamp};
@@ -246,7 +246,7 @@ fn end_of(batches: &[Bytes]) -> Offset {
 }
 
 impl Journal for MemoryJournal {
-    fn append(&self, batch: Bytes, _verified: Verified) -> Result<Offset, ErrorCode> {
+    fn append(&self, batch: Bytes, _verified: TxnVerificationState) -> Result<Offset, ErrorCode> {
         match *self.refusal.lock() {
             Some(code) => Err(code),
             None => Ok(self.write(batch)),
@@ -254,7 +254,7 @@ impl Journal for MemoryJournal {
     }
 
     fn append_marker(&self, marker: &TransactionMarker) -> Result<Option<Offset>, ErrorCode> {
-        self.append(marker.batch(START_MS), Verified::Unchecked).map(|end| Some(end - 1))
+        self.append(marker.batch(START_MS), TxnVerificationState::Unchecked).map(|end| Some(end - 1))
     }
 
     fn committed(&self, end: Offset) -> BoxFuture<'static, Result<(), ErrorCode>> {
@@ -333,7 +333,11 @@ pub fn put(word: &str, meaning: impl Into<String>) -> ToyRequest {
 /// The request that gives `word` a meaning in the open transaction of `producer`.
 pub fn put_in(producer_id: ProducerId, word: &str, meaning: &str) -> ToyRequest {
     let producer = ProducerIdentity { id: producer_id, epoch: 0 };
-    ToyRequest::PutIn(OpenTransaction { producer, verified: Verified::Unchecked }, word.to_owned(), meaning.to_owned())
+    ToyRequest::PutIn(
+        OpenTransaction { producer, verified: TxnVerificationState::Unchecked },
+        word.to_owned(),
+        meaning.to_owned(),
+    )
 }
 
 /// The marker that ends the transaction of `producer_id`.

@@ -15,10 +15,10 @@ use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
 pub(crate) type DueKey = (WallMillis, Offset);
 
 /// A key that sorts before the key of every record.
-pub(crate) const NO_KEY: DueKey = (-1, -1);
+pub(crate) const KEY_MIN: DueKey = (-1, -1);
 /// The maximum number of spans, chosen to fit into the default `offset.metadata.max.bytes`.
 pub(crate) const SPANS_MAX: usize = 48;
-const EVERY_KEY: DueKey = (WallMillis::MAX, Offset::MAX);
+const KEY_MAX: DueKey = (WallMillis::MAX, Offset::MAX);
 const VERSION: &str = "1";
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -83,10 +83,10 @@ impl DelayCursor {
     /// Converts the cursor into the progress reported to clients. Records from `scanned` on have not been read yet, and
     /// will be delayed by `delay_ms`.
     pub fn progress(&self, scanned: Offset, delay_ms: i64) -> DeliveryProgress {
-        let unread = CursorSpan { from: scanned.max(self.end), delay_ms, delivered: NO_KEY };
+        let unread = CursorSpan { from: scanned.max(self.end), delay_ms, delivered: KEY_MIN };
         let spans = self.spans.iter().chain([&unread]).map(|&CursorSpan { from, delay_ms, delivered }| DeliverySpan {
             from,
-            delay_ms: (delivered != EVERY_KEY).then_some(delay_ms),
+            delay_ms: (delivered != KEY_MAX).then_some(delay_ms),
             delivered,
         });
         DeliveryProgress { lowest: self.lowest, end: self.end, spans: spans.collect() }
@@ -116,14 +116,14 @@ impl DelayCursor {
         let place = |offset| self.spans.partition_point(|span| span.from < offset);
         let replaced = place(range.start)..place(range.end + 1);
         if replaced.len() >= 2 || self.spans.len() < SPANS_MAX / 2 {
-            let closed = CursorSpan { from: range.start, delay_ms: 0, delivered: EVERY_KEY };
+            let closed = CursorSpan { from: range.start, delay_ms: 0, delivered: KEY_MAX };
             self.spans.splice(replaced, [closed, CursorSpan { from: range.end, ..next }]);
         }
     }
 
     /// The first offset from `offset` on that is not known to be delivered without reading it.
     pub fn skip_closed(&self, offset: Offset) -> Offset {
-        match self.span_of(offset).filter(|span| offset < self.end && span.delivered == EVERY_KEY) {
+        match self.span_of(offset).filter(|span| offset < self.end && span.delivered == KEY_MAX) {
             Some(_) => self.spans.iter().find(|next| next.from > offset).map_or(self.end, |it| it.from.min(self.end)),
             None => offset,
         }
@@ -131,12 +131,12 @@ impl DelayCursor {
 
     /// Drops and merges unnecessary spans. `has_waiting` returns whether an offset range may still have waiting
     /// records.
-    pub fn tidy(&mut self, has_waiting: impl Fn(Offset, Offset) -> bool) {
+    pub fn compact_spans(&mut self, has_waiting: impl Fn(Offset, Offset) -> bool) {
         for at in 1..self.spans.len() {
             let from = self.spans[at - 1].from;
             let next = self.spans[at].from;
             if next <= self.end && !has_waiting(from, next) {
-                self.spans[at - 1] = CursorSpan { from, delay_ms: 0, delivered: EVERY_KEY };
+                self.spans[at - 1] = CursorSpan { from, delay_ms: 0, delivered: KEY_MAX };
             }
         }
         self.spans.dedup_by_key(|span| (span.delay_ms, span.delivered));
@@ -157,7 +157,7 @@ mod tests {
             cursor.span_of(11),
             Some(&CursorSpan { from: 0, delay_ms: 1000, delivered: (1_700_000_000_000, 7) })
         );
-        assert_eq!(cursor.span_of(12).unwrap().delivered, NO_KEY);
+        assert_eq!(cursor.span_of(12).unwrap().delivered, KEY_MIN);
         assert_eq!(cursor.metadata(), "1;20;3;0,1000,1700000000000,7;12,0,-1,-1");
         assert_eq!(DelayCursor::at(5).metadata(), ottla_config::queues::cursor_metadata_at(5));
         assert_eq!(cursor.within(0, 10).metadata(), "1;10;3;0,1000,1700000000000,7");
@@ -179,7 +179,7 @@ mod tests {
 
     #[test]
     fn the_largest_cursor_fits_the_default_limit() {
-        let span = CursorSpan { from: Offset::MAX, delay_ms: i64::MAX, delivered: EVERY_KEY };
+        let span = CursorSpan { from: Offset::MAX, delay_ms: i64::MAX, delivered: KEY_MAX };
         assert!(DelayCursor { spans: vec![span; SPANS_MAX], ..DelayCursor::at(Offset::MAX) }.metadata().len() <= 4096);
     }
 }

@@ -19,8 +19,8 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, WallMillis, delay_group};
 use ottla_base::sabotage::{DelaySabotage, on_in_delay};
 use ottla_client::{
-    ClientError, CommittedOffset, FetchSize, KafkaClient, PartitionName, TransactionalProducer, Visible, end_of_epoch,
-    fetch_within, is_fault_of_records, stable_offset,
+    ClientError, CommittedOffset, FetchSize, IsolationLevel, KafkaClient, PartitionName, TransactionalProducer,
+    end_of_epoch, fetch_within, is_record_error, stable_offset,
 };
 use ottla_partitions::{Partition, release_delivered};
 use ottla_records::{BatchBuilder, BatchHeader, Codec, Record};
@@ -28,16 +28,16 @@ use ottla_records::{BatchBuilder, BatchHeader, Codec, Record};
 /// How often the task checks the clock and the log start offset.
 const TICK: Duration = Duration::from_secs(1);
 /// A cursor change that delivers no records is committed after this many step pauses.
-const CURSOR_PAUSES: u32 = 100;
+const CURSOR_COMMIT_STEPS: u32 = 100;
 const STEP_BYTES_MAX: usize = 8 << 20;
 /// The maximum time spent re-reading chunks before due records are delivered.
 const REFILL_TIME_MAX: Duration = Duration::from_millis(20);
 const FETCH_WAIT: Duration = Duration::from_secs(5);
-const RETRY_PAUSE_MIN: Duration = Duration::from_millis(10);
-const RETRY_PAUSE_MAX: Duration = Duration::from_secs(2);
+const RETRY_BACKOFF_MIN: Duration = Duration::from_millis(10);
+const RETRY_BACKOFF_MAX: Duration = Duration::from_secs(2);
 /// A failure that lasts less than this, such as a leader change, is not reported.
-const FAILURE_UNREPORTED: Duration = Duration::from_secs(3);
-const LOADING_UNREPORTED: Duration = Duration::from_secs(60);
+const FAILURE_GRACE: Duration = Duration::from_secs(3);
+const LOADING_GRACE: Duration = Duration::from_secs(60);
 const TOO_MANY_SPANS: &str = "new records are not read, because too many earlier values of ottla.delay.ms still have \
                               waiting records. Delivery continues when some of those records are due";
 
@@ -115,8 +115,8 @@ impl Delivery {
 
     /// Loads the schedule and delivers from it. Returns when the task stops, or the schedule has to be loaded again.
     async fn deliver(&mut self) -> Result<(), String> {
-        let (producer, stored) = self.take_over().await?;
-        let mut schedule = Schedule::new(self.fit_to_log(stored.clone()).await?, 0);
+        let (producer, stored) = self.fence_and_load().await?;
+        let mut schedule = Schedule::new(self.reconcile_with_log(stored.clone()).await?, 0);
         let mut session = Session {
             producer: Some(producer),
             began: self.env().now(),
@@ -161,7 +161,7 @@ impl Delivery {
     }
 
     /// Fences earlier producers of this partition, and reads the cursor that they committed.
-    async fn take_over(&self) -> Result<(TransactionalProducer, DelayCursor), String> {
+    async fn fence_and_load(&self) -> Result<(TransactionalProducer, DelayCursor), String> {
         let source = self.source();
         let group = delay_group(self.partition.topic());
         let id = format!("{group}.{}", source.partition);
@@ -185,7 +185,7 @@ impl Delivery {
 
     /// Adjusts the cursor to the current log. After an unclean election or a restore, offsets that the cursor covers
     /// may hold different records.
-    async fn fit_to_log(&self, cursor: DelayCursor) -> Result<DelayCursor, String> {
+    async fn reconcile_with_log(&self, cursor: DelayCursor) -> Result<DelayCursor, String> {
         let offsets = self.partition.offsets().map_err(|code| format!("cannot read the partition: {code}"))?;
         let diverges_at = match cursor.epoch {
             ..0 => None,
@@ -197,7 +197,7 @@ impl Delivery {
     /// Determines the outcome of a failed transaction. Returns false if the schedule is no longer usable.
     async fn recover(&mut self, session: &mut Session, schedule: &mut Schedule) -> bool {
         while !self.is_stopped() {
-            let (producer, cursor) = match self.take_over().await {
+            let (producer, cursor) = match self.fence_and_load().await {
                 Ok(found) => found,
                 Err(why) => {
                     self.fail(why).await;
@@ -247,7 +247,7 @@ impl Delivery {
         let client = self.client.clone();
         let source = self.source();
         Box::pin(async move {
-            let fetched = fetch_within(&client, &source, from, Visible::Committed, size).await?;
+            let fetched = fetch_within(&client, &source, from, IsolationLevel::Committed, size).await?;
             fetched.ok_or_else(|| format!("offset {from} is no longer in the log"))?.data(from)
         })
     }
@@ -263,7 +263,8 @@ impl Delivery {
         let records_max = if route.is_open() { session.records_max } else { 0 };
         let early_ms = if on_in_delay(DelaySabotage::DeliveredEarly) { 100 } else { 0 };
         let step = schedule.step(now_ms + early_ms, records_max, STEP_BYTES_MAX);
-        if step.records.is_empty() && (since < route.step_pause * CURSOR_PAUSES || step.cursor == session.stored) {
+        if step.records.is_empty() && (since < route.step_pause * CURSOR_COMMIT_STEPS || step.cursor == session.stored)
+        {
             let is_read = self.partition.offsets_if_any().is_some_and(|it| schedule.scanned() >= it.last_stable);
             self.failure.take_if(|_| is_read && step.cursor == session.stored);
             release_delivered(&self.partition, session.stored.lowest.min(step.cursor.lowest));
@@ -281,11 +282,11 @@ impl Delivery {
                 self.commit(session, schedule, step);
             }
             Err(error) => {
-                if is_fault_of_records(error.code()) {
+                if is_record_error(error.code()) {
                     session.records_max = 1;
                 }
                 session.in_doubt = Some(step);
-                self.note_failure(error.into());
+                self.record_failure(error.into());
             }
         }
     }
@@ -326,7 +327,7 @@ impl Delivery {
     fn publish(&self, session: &Session, schedule: &Schedule, route: &DelayRoute) {
         let unread = self.partition.offsets_if_any().map_or(0, |it| it.high_watermark - schedule.scanned());
         let is_stuck = schedule.has_too_many_spans() && !schedule.can_scan(route.delay_ms, self.env().wall_ms());
-        let is_slow = schedule.is_loading() && self.env().now() - session.began >= LOADING_UNREPORTED;
+        let is_slow = schedule.is_loading() && self.env().now() - session.began >= LOADING_GRACE;
         let loading = || format!("delivery resumes when the waiting records have been read; {unread} offsets are left");
         let problem = route.obstacle.clone().or_else(|| self.reported_failure()).or_else(|| is_slow.then(loading));
         let mut status = self.status.lock();
@@ -339,18 +340,18 @@ impl Delivery {
     }
 
     fn reported_failure(&self) -> Option<String> {
-        let (_, why) = self.failure.as_ref().filter(|(since, _)| self.env().now() - *since >= FAILURE_UNREPORTED)?;
+        let (_, why) = self.failure.as_ref().filter(|(since, _)| self.env().now() - *since >= FAILURE_GRACE)?;
         Some(why.clone())
     }
 
-    fn note_failure(&mut self, why: String) {
+    fn record_failure(&mut self, why: String) {
         tracing::debug!(partition = %self.source(), why, "delayed delivery failed, retrying");
         let since = self.failure.as_ref().map_or_else(|| self.env().now(), |(since, _)| *since);
         self.failure = Some((since, why));
     }
 
     async fn fail(&mut self, why: String) {
-        self.note_failure(why);
+        self.record_failure(why);
         if let Some(why) = self.reported_failure() {
             self.status.lock().problem = Some(why);
         }
@@ -360,7 +361,7 @@ impl Delivery {
     /// Waits for a quarter of the time that the failure has lasted.
     async fn back_off(&self) {
         let lasted = self.failure.as_ref().map_or(Duration::ZERO, |(since, _)| self.env().now() - *since);
-        self.env().sleep((lasted / 4).clamp(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX)).await;
+        self.env().sleep((lasted / 4).clamp(RETRY_BACKOFF_MIN, RETRY_BACKOFF_MAX)).await;
     }
 }
 

@@ -20,4 +20,4 @@ mod delivery;
 mod schedule;
 mod supervisor;
 
-pub use supervisor::{DelayParts, Delays};
+pub use supervisor::{DelayDependencies, DelaySupervisor};

@@ -12,11 +12,11 @@ use std::ops::{ControlFlow, Range, RangeInclusive};
 
 use bytes::Bytes;
 
-use crate::cursor::{CursorSpan, DelayCursor, DueKey, NO_KEY, SPANS_MAX};
+use crate::cursor::{CursorSpan, DelayCursor, DueKey, KEY_MIN, SPANS_MAX};
 use ottla_base::ids::{Offset, WallMillis};
 use ottla_base::sabotage::{DelaySabotage, on_in_delay};
 use ottla_records::due::due_ms;
-use ottla_records::{BatchHeader, Codec, Record, RecordChoice, visit_records};
+use ottla_records::{BatchHeader, BatchRecordSelection, Codec, Record, visit_records};
 
 const CHUNK_BYTES_MIN: usize = if cfg!(test) { 600 } else { 128 << 10 };
 const CHUNK_BYTES_MAX: usize = 1 << 30;
@@ -167,7 +167,7 @@ impl Schedule {
 
     fn begin_span(&mut self, delay_ms: i64, now_ms: WallMillis) {
         if self.cursor.spans.last().is_none_or(|last| last.delay_ms != delay_ms || last.delivered.0 > now_ms) {
-            self.cursor.spans.push(CursorSpan { from: self.scanned, delay_ms, delivered: NO_KEY });
+            self.cursor.spans.push(CursorSpan { from: self.scanned, delay_ms, delivered: KEY_MIN });
         }
     }
 
@@ -346,7 +346,9 @@ impl Schedule {
             due.last().into_iter().for_each(|(key, _)| cursor.deliver_up_to(*key));
         }
         self.gaps(end).filter(|gap| gap.end - gap.start >= GAP_OFFSETS_MIN).for_each(|gap| cursor.close(gap));
-        cursor.tidy(|from, until| self.chunks.range(..until).next_back().is_some_and(|(_, chunk)| chunk.end > from));
+        cursor.compact_spans(|from, until| {
+            self.chunks.range(..until).next_back().is_some_and(|(_, chunk)| chunk.end > from)
+        });
         DeliveryStep { records, cursor, late_count }
     }
 
@@ -368,7 +370,7 @@ fn visit(
     offsets: Range<Offset>,
     mut each: impl FnMut(Offset, Record) -> ControlFlow<()>,
 ) -> Result<bool, String> {
-    let choice = RecordChoice { offsets: offsets.start..=offsets.end - 1, record_bytes_max: usize::MAX };
+    let choice = BatchRecordSelection { offsets: offsets.start..=offsets.end - 1, record_bytes_max: usize::MAX };
     let stopped = visit_records(batch, &choice, |record| each(record.offset(header), record));
     stopped.map(|it| it.is_some()).map_err(|why| format!("cannot read offset {}: {why}", header.base_offset))
 }

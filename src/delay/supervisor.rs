@@ -24,7 +24,7 @@ use ottla_partitions::{Partition, Partitions};
 
 /// The waiting records of all partitions may take about a tenth of the node's memory, and at most this much.
 const BUDGET_BYTES_MAX: usize = 256 << 20;
-const MEMORY_SHARE: usize = 16;
+const MEMORY_DIVISOR: usize = 16;
 const PARTITION_BUDGET_BYTES_MIN: usize = 64 << 10;
 /// Limits a broker to about 200 transactions per second, unless it leads more partitions than that.
 const STEP_PAUSE_PER_PARTITION: Duration = Duration::from_millis(5);
@@ -33,7 +33,7 @@ const BATCH_BYTES_MAX: usize = 1 << 20;
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The broker components that delayed delivery depends on.
-pub struct DelayParts {
+pub struct DelayDependencies {
     pub env: Env,
     pub config: Arc<ArcSwap<Config>>,
     pub metadata: Metadata,
@@ -43,14 +43,14 @@ pub struct DelayParts {
 }
 
 /// The delayed deliveries running on one broker.
-pub struct Delays {
-    parts: DelayParts,
+pub struct DelaySupervisor {
+    parts: DelayDependencies,
     running: Mutex<BTreeMap<TopicIdPartition, RunningDelivery>>,
 }
 
 struct RunningDelivery {
     /// The leader epoch, and the newest erasure job of the topic.
-    began_in: (LeaderEpoch, u32),
+    started_in: (LeaderEpoch, u32),
     route: watch::Sender<DelayRoute>,
     status: Arc<Mutex<DelayedPartition>>,
 }
@@ -58,13 +58,13 @@ struct RunningDelivery {
 /// A partition that needs a delivery on this broker.
 struct LedPartition {
     partition: Arc<Partition>,
-    began_in: (LeaderEpoch, u32),
+    started_in: (LeaderEpoch, u32),
     route: DelayRoute,
 }
 
-impl Delays {
-    pub fn new(parts: DelayParts) -> Arc<Delays> {
-        Arc::new(Delays { parts, running: Mutex::default() })
+impl DelaySupervisor {
+    pub fn new(parts: DelayDependencies) -> Arc<DelaySupervisor> {
+        Arc::new(DelaySupervisor { parts, running: Mutex::default() })
     }
 
     /// The state of every delivery on this broker.
@@ -136,34 +136,34 @@ impl Delays {
             let obstacle = route.obstacle.clone().or_else(|| missing(image, &route.target, partition.index()));
             // The target of a paused topic may be missing on purpose, for example during its restore.
             let obstacle = obstacle.filter(|_| !route.is_paused);
-            let began_in = (partition.leader_epoch()?, last_job);
-            Some(LedPartition { partition, began_in, route: DelayRoute { obstacle, ..route.clone() } })
+            let started_in = (partition.leader_epoch()?, last_job);
+            Some(LedPartition { partition, started_in, route: DelayRoute { obstacle, ..route.clone() } })
         };
         self.parts.partitions.of_topic(topic.id).into_iter().filter_map(led).collect()
     }
 
     /// Starts, updates and stops deliveries so that exactly those in `wanted` are running.
     fn keep(&self, wanted: Vec<LedPartition>) {
-        let total_bytes = (self.parts.env.memory().shares().limit_bytes / MEMORY_SHARE).min(BUDGET_BYTES_MAX);
+        let total_bytes = (self.parts.env.memory().shares().limit_bytes / MEMORY_DIVISOR).min(BUDGET_BYTES_MAX);
         let budget_bytes = (total_bytes / wanted.len().max(1)).max(PARTITION_BUDGET_BYTES_MIN);
         let step_pause = (STEP_PAUSE_PER_PARTITION * (wanted.len() as u32 + 1)).min(STEP_PAUSE_MAX);
         let mut running = self.running.lock();
         let mut before = std::mem::take(&mut *running);
-        for LedPartition { partition, began_in, route } in wanted {
+        for LedPartition { partition, started_in, route } in wanted {
             let id = partition.id();
             let route = DelayRoute { budget_bytes, step_pause, ..route };
-            let delivery = match before.remove(&id).filter(|delivery| delivery.began_in == began_in) {
+            let delivery = match before.remove(&id).filter(|delivery| delivery.started_in == started_in) {
                 Some(delivery) => {
                     delivery.route.send_replace(route);
                     Some(delivery)
                 }
-                None => self.start(LedPartition { partition, began_in, route }),
+                None => self.start(LedPartition { partition, started_in, route }),
             };
             running.extend(delivery.map(|delivery| (id, delivery)));
         }
     }
 
-    fn start(&self, LedPartition { partition, began_in, route }: LedPartition) -> Option<RunningDelivery> {
+    fn start(&self, LedPartition { partition, started_in, route }: LedPartition) -> Option<RunningDelivery> {
         let status = Arc::new(Mutex::new(DelayedPartition {
             topic: partition.topic().to_string(),
             partition: partition.index(),
@@ -178,7 +178,7 @@ impl Delays {
         let delivery =
             Delivery { client, partition, route, status: Arc::clone(&status), transaction_timeout, failure: None };
         self.parts.env.spawn(delivery.run());
-        Some(RunningDelivery { began_in, route: sender, status })
+        Some(RunningDelivery { started_in, route: sender, status })
     }
 }
 

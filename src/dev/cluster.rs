@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio::sync::{Mutex, MutexGuard, watch};
 
-use crate::node::{NodeEnding, NodeLinks, NodeRun};
+use crate::node::{DevNodeHandles, NodeRun, NodeStopMode};
 use crate::plan::{DevPlan, TopicSpec};
 use ottla_api::faults::{FaultEffect, RequestFault, RequestFaults};
 use ottla_api::{Services, in_process_client};
@@ -19,14 +19,14 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, PartitionIndex, internal_topics};
 use ottla_broker::principal::Principal;
 use ottla_client::KafkaClient;
-use ottla_config::{Config, Loaded};
+use ottla_config::{Config, LoadedConfig};
 use ottla_metadata::{ClusterImage, Election, MutationQuota, NewTopic, PartitionRegistration, Reassignment};
 use ottla_server::Start;
 
 /// How long to wait for a change to become visible.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The minimum polling interval. Otherwise the interval is a tenth of the time waited so far.
-const PAUSE_MIN: Duration = Duration::from_millis(1);
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(1);
 
 pub(crate) struct DevCluster {
     env: Env,
@@ -48,7 +48,7 @@ struct DevNode {
     address: String,
     config: Config,
     run: Option<NodeRun>,
-    links: NodeLinks,
+    links: DevNodeHandles,
 }
 
 /// A node's state, as reported by the fault injection API.
@@ -86,8 +86,8 @@ impl DevCluster {
             address: node.address.clone(),
             config: config.clone(),
             run: None,
-            links: NodeLinks {
-                is_kept: plan.is_kept,
+            links: DevNodeHandles {
+                is_persistent: plan.is_persistent,
                 faults: Arc::clone(&faults),
                 disk: Arc::default(),
                 failure: failure.clone(),
@@ -156,7 +156,7 @@ impl DevCluster {
     }
 
     /// Returns retriable errors to clients that try to create or write to a topic, until the faults are cleared.
-    pub(crate) fn hold_off_clients(&self) {
+    pub(crate) fn block_client_writes(&self) {
         use ErrorCode::{LeaderNotAvailable, NotController, NotLeaderOrFollower};
         let produce = 0;
         let metadata = 3;
@@ -185,7 +185,7 @@ impl DevCluster {
     /// Stops all nodes abruptly.
     pub(crate) async fn end(&self) {
         let nodes = self.nodes().await;
-        nodes.runs().for_each(|run| run.end(NodeEnding::Abrupt));
+        nodes.runs().for_each(|run| run.end(NodeStopMode::Abrupt));
         for run in nodes.runs() {
             run.ended().await;
         }
@@ -206,8 +206,8 @@ impl DevNodes {
     /// Starts the given node, or all nodes, unless already running. Returns when they are in sync, or immediately if no
     /// majority is running.
     pub(crate) async fn start(&mut self, only: Option<BrokerId>) -> Result<(), FaultRejection> {
-        for node in self.nodes.iter_mut().filter(|node| node.is_meant(only) && !node.is_running()) {
-            let loaded = Loaded { config: node.config.clone(), warnings: Vec::new() };
+        for node in self.nodes.iter_mut().filter(|node| node.is_targeted(only) && !node.is_running()) {
+            let loaded = LoadedConfig { config: node.config.clone(), warnings: Vec::new() };
             let start = Start { loaded, cluster_id: Some(self.cluster_id.clone()), announce: false };
             node.run = Some(NodeRun::begin(&self.env, start, node.links.clone()).map_err(FaultRejection::Failed)?);
         }
@@ -224,7 +224,7 @@ impl DevNodes {
         // A node with a full disk does not replicate records.
         let healthy = self.nodes.iter().filter(|node| node.is_running() && !node.is_disk_full());
         let healthy: Vec<BrokerId> = healthy.map(|node| node.id).collect();
-        self.until_shown("the nodes are in sync", |image| {
+        self.wait_for_metadata("the nodes are in sync", |image| {
             self.are_stopped_fenced(image) && are_in_sync(image, &healthy)
         })
         .await
@@ -232,7 +232,7 @@ impl DevNodes {
 
     /// Stops a node if it is running. Returns when its partitions have new leaders, or immediately if no majority
     /// remains.
-    pub(crate) async fn stop(&mut self, id: BrokerId, ending: NodeEnding) -> Result<(), FaultRejection> {
+    pub(crate) async fn stop(&mut self, id: BrokerId, ending: NodeStopMode) -> Result<(), FaultRejection> {
         for node in self.nodes.iter_mut().filter(|node| node.id == id) {
             if let Some(run) = &node.run {
                 run.end(ending);
@@ -243,12 +243,12 @@ impl DevNodes {
         if !self.has_majority() {
             return Ok(());
         }
-        self.until_shown(&format!("node {id} is fenced"), |image| self.are_stopped_fenced(image)).await
+        self.wait_for_metadata(&format!("node {id} is fenced"), |image| self.are_stopped_fenced(image)).await
     }
 
     /// Fills or frees the disk of this node, or of all.
     pub(crate) fn fill_disks(&self, only: Option<BrokerId>, is_full: bool) {
-        for node in self.nodes.iter().filter(|node| node.is_meant(only)) {
+        for node in self.nodes.iter().filter(|node| node.is_targeted(only)) {
             node.links.disk.lock().fill(is_full);
         }
     }
@@ -309,11 +309,11 @@ impl DevNodes {
     /// Waits until every running node has applied the current metadata of `controller`.
     async fn catch_up_with(&self, controller: &Services) -> Result<(), FaultRejection> {
         let decided = controller.metadata.image().index.next_offset;
-        self.until_shown("all nodes have the latest metadata", |image| image.index.next_offset >= decided).await
+        self.wait_for_metadata("all nodes have the latest metadata", |image| image.index.next_offset >= decided).await
     }
 
     /// Waits until the metadata of every running node satisfies `shows`, and its partitions have taken their roles.
-    async fn until_shown(&self, what: &str, shows: impl Fn(&ClusterImage) -> bool) -> Result<(), FaultRejection> {
+    async fn wait_for_metadata(&self, what: &str, shows: impl Fn(&ClusterImage) -> bool) -> Result<(), FaultRejection> {
         let has_shown = |services: Arc<Services>| {
             let image = services.metadata.image();
             services.partitions.reconciled() >= image.index.next_offset && shows(&image)
@@ -327,7 +327,7 @@ impl DevNodes {
             match (look(), self.env.now() - began) {
                 (Some(found), _) => return Ok(found),
                 (None, waited) if waited > TIMEOUT => return Err(late(what)),
-                (None, waited) => self.env.sleep(PAUSE_MIN.max(waited / 10)).await,
+                (None, waited) => self.env.sleep(POLL_INTERVAL_MIN.max(waited / 10)).await,
             }
         }
     }
@@ -338,7 +338,7 @@ impl DevNode {
         self.run.as_ref().is_some_and(NodeRun::is_alive)
     }
 
-    fn is_meant(&self, only: Option<BrokerId>) -> bool {
+    fn is_targeted(&self, only: Option<BrokerId>) -> bool {
         only.is_none_or(|id| id == self.id)
     }
 

@@ -11,26 +11,26 @@ use std::path::{Path, PathBuf};
 use ottla_base::env::Env;
 
 const PREFIX: &str = "ottla-dev-";
-const MARK: &str = "throw-away";
+const MARKER: &str = "throw-away";
 
 /// A temporary directory that is removed on drop at the latest.
-pub(crate) struct ThrowawayDir {
+pub(crate) struct DevTempDir {
     path: PathBuf,
     _lock: File,
 }
 
-impl ThrowawayDir {
+impl DevTempDir {
     /// Creates a directory in `parent` that only this user can access.
-    pub(crate) fn create(env: &Env, parent: &Path) -> Result<ThrowawayDir, String> {
+    pub(crate) fn create(env: &Env, parent: &Path) -> Result<DevTempDir, String> {
         let create = || {
             let path = std::path::absolute(parent)?.join(format!("{PREFIX}{:016x}", env.random_u64()));
             DirBuilder::new().mode(0o700).create(&path)?;
             let lock = File::open(&path)?;
             // Where directories cannot be locked, as on NFS, omit the marker so that the cleanup skips this directory.
             if lock.try_lock().is_ok() {
-                File::create(path.join(MARK))?;
+                File::create(path.join(MARKER))?;
             }
-            io::Result::Ok(ThrowawayDir { path, _lock: lock })
+            io::Result::Ok(DevTempDir { path, _lock: lock })
         };
         create().map_err(|failure| format!("TMPDIR: cannot create a directory in {}: {failure}", parent.display()))
     }
@@ -49,7 +49,7 @@ impl ThrowawayDir {
     }
 }
 
-impl Drop for ThrowawayDir {
+impl Drop for DevTempDir {
     fn drop(&mut self) {
         // Either another failure is being reported, or this one has already been reported.
         let _ = self.remove();
@@ -63,7 +63,7 @@ pub(crate) fn sweep(parent: &Path) {
         let path = entry.path();
         if entry.file_name().as_encoded_bytes().starts_with(PREFIX.as_bytes())
             && entry.metadata().is_ok_and(|found| found.is_dir() && found.uid() == user)
-            && path.join(MARK).exists()
+            && path.join(MARKER).exists()
             && File::open(&path).is_ok_and(|lock| lock.try_lock().is_ok())
             && let Err(failure) = fs::remove_dir_all(&path)
         {
@@ -80,15 +80,15 @@ mod tests {
     fn the_sweep_takes_only_what_a_killed_process_has_left() {
         let parent = tempfile::tempdir().unwrap();
         let at = |name: &str| parent.path().join(name);
-        let in_use = ThrowawayDir::create(&Env::real(), parent.path()).unwrap();
-        for (name, file) in [("ottla-dev-killed", MARK), ("ottla-dev-notes", "notes"), ("other", MARK)] {
+        let in_use = DevTempDir::create(&Env::real(), parent.path()).unwrap();
+        for (name, file) in [("ottla-dev-killed", MARKER), ("ottla-dev-notes", "notes"), ("other", MARKER)] {
             fs::create_dir(at(name)).unwrap();
             File::create(at(name).join(file)).unwrap();
         }
         std::os::unix::fs::symlink(at("other"), at("ottla-dev-link")).unwrap();
         sweep(parent.path());
         assert!(!at("ottla-dev-killed").exists());
-        assert!(in_use.path().join(MARK).exists() && at("ottla-dev-notes").exists() && at("ottla-dev-link").exists());
+        assert!(in_use.path().join(MARKER).exists() && at("ottla-dev-notes").exists() && at("ottla-dev-link").exists());
         let path = in_use.path().to_owned();
         drop(in_use);
         assert!(!path.exists());

@@ -14,7 +14,7 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{PartitionIndex, check_topic_name};
 
 /// Authentication completes before faults are applied to requests.
-const LOGIN_APIS: [&str; 2] = ["SaslHandshake", "SaslAuthenticate"];
+const SASL_APIS: [&str; 2] = ["SaslHandshake", "SaslAuthenticate"];
 
 /// The body of `error`, `delay` and `drop`.
 #[derive(Deserialize)]
@@ -55,7 +55,7 @@ pub(crate) struct NodeFaultSpec {
 }
 
 #[derive(Serialize)]
-pub(crate) struct ShownFault {
+pub(crate) struct FaultView {
     id: u64,
     kind: &'static str,
     api: &'static str,
@@ -108,8 +108,8 @@ impl RequestFaultSpec {
     }
 }
 
-impl From<InjectedFault> for ShownFault {
-    fn from(InjectedFault { id, fault, hits }: InjectedFault) -> ShownFault {
+impl From<InjectedFault> for FaultView {
+    fn from(InjectedFault { id, fault, hits }: InjectedFault) -> FaultView {
         let RequestFault { api_key, effect, node, client_id, left } = fault;
         let (kind, error, ms, topic) = match effect {
             FaultEffect::Error { code, topic } => ("error", Some(code.name()), None, topic),
@@ -117,7 +117,7 @@ impl From<InjectedFault> for ShownFault {
             FaultEffect::Drop => ("drop", None, None, None),
         };
         let api = APIS.iter().find(|api| api.key == api_key).map_or("", |api| api.name);
-        ShownFault { id, kind, api, error, ms, topic, node: node.map(|node| node.0), client_id, left, hits }
+        FaultView { id, kind, api, error, ms, topic, node: node.map(|node| node.0), client_id, left, hits }
     }
 }
 
@@ -126,7 +126,7 @@ fn once() -> Option<u32> {
 }
 
 fn api_key(given: &str) -> Result<i16, String> {
-    let of_clients = APIS.iter().filter(|api| api.scope.covers(false) && !LOGIN_APIS.contains(&api.name));
+    let of_clients = APIS.iter().filter(|api| api.scope.covers(false) && !SASL_APIS.contains(&api.name));
     let found = look_up(given, of_clients.map(|api| (api.name, api.key)));
     found.map_err(|nearest| {
         format!("api: {given:?} is not an API that supports fault injection; the closest match is {nearest}")

@@ -21,16 +21,16 @@ pub(crate) struct DevIdentity {
 }
 
 /// Locked until it is dropped.
-pub(crate) struct KeptDir {
+pub(crate) struct PersistentDir {
     pub path: PathBuf,
     /// `None` until the first cluster is about to start here.
     pub identity: Option<DevIdentity>,
     lock: File,
 }
 
-impl KeptDir {
+impl PersistentDir {
     /// Creates the directory if it is missing. The error names the flag.
-    pub(crate) fn open(path: &Path) -> Result<KeptDir, String> {
+    pub(crate) fn open(path: &Path) -> Result<PersistentDir, String> {
         let failed = |why: &dyn std::fmt::Display| format!("--data-dir {}: {why}", path.display());
         let opened = fs::create_dir_all(path).and_then(|()| Ok((std::path::absolute(path)?, File::open(path)?)));
         let (absolute, lock) = opened.map_err(|why| failed(&why))?;
@@ -49,7 +49,7 @@ impl KeptDir {
                 return Err(failed(&why));
             }
         };
-        Ok(KeptDir { path: absolute, identity, lock })
+        Ok(PersistentDir { path: absolute, identity, lock })
     }
 
     /// Stores the identity of a new cluster, before any of its nodes writes.

@@ -33,8 +33,8 @@ pub use parent::WatchedProcess;
 pub use plan::{ContainerAccess, DevOptions, FAULTS_PORT, NODES_MAX, TopicSpec};
 
 use cluster::DevCluster;
-use directory::ThrowawayDir;
-use kept::KeptDir;
+use directory::DevTempDir;
+use kept::PersistentDir;
 use ottla_base::env::Env;
 use ottla_client::KafkaClient;
 use plan::{DevPlan, HOST};
@@ -96,12 +96,12 @@ pub async fn run(
     end: impl Future<Output = ()>,
 ) -> Result<(), DevFailure> {
     if let Some(path) = &options.data_dir {
-        let directory = KeptDir::open(path).map_err(DevFailure::Usage)?;
+        let directory = PersistentDir::open(path).map_err(DevFailure::Usage)?;
         let plan = DevPlan::of(env, options, &directory.path, directory.identity.clone())?;
         directory.initialize(&plan.identity).map_err(DevFailure::Failed)?;
         return run_planned(env, &plan, steps, end).await.map_err(DevFailure::Failed);
     }
-    let directory = ThrowawayDir::create(env, &std::env::temp_dir()).map_err(DevFailure::Failed)?;
+    let directory = DevTempDir::create(env, &std::env::temp_dir()).map_err(DevFailure::Failed)?;
     let plan = DevPlan::of(env, options, directory.path(), None)?;
     run_planned(env, &plan, steps, end).await.and(directory.remove()).map_err(DevFailure::Failed)
 }
@@ -145,7 +145,7 @@ async fn start(
     let listener = env.net().bind(HOST, plan.faults_port).await;
     let listener = listener.map_err(|failure| format!("fault injection listener: cannot bind {failure}"))?;
     if prepare.is_some() {
-        cluster.hold_off_clients();
+        cluster.block_client_writes();
     }
     cluster.found(&plan.topics).await?;
     if let Some(prepare) = prepare {

@@ -24,7 +24,7 @@ const WORKERS_MAX: usize = 4;
 
 /// How to stop a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum NodeEnding {
+pub(crate) enum NodeStopMode {
     Controlled,
     Abrupt,
 }
@@ -40,28 +40,28 @@ enum RunPhase {
 /// A handle on a run.
 pub(crate) struct NodeRun {
     phase: watch::Receiver<RunPhase>,
-    ending: watch::Sender<Option<NodeEnding>>,
+    stop_mode: watch::Sender<Option<NodeStopMode>>,
 }
 
 /// State that survives restarts of a node.
 #[derive(Clone)]
-pub(crate) struct NodeLinks {
+pub(crate) struct DevNodeHandles {
     /// The data outlives the process, so the metadata is synced.
-    pub is_kept: bool,
+    pub is_persistent: bool,
     pub faults: Arc<RequestFaults>,
-    pub disk: Arc<Mutex<PretendedDisk>>,
+    pub disk: Arc<Mutex<FakeDiskState>>,
     /// Set to the reason when any node of the cluster stops unexpectedly after it was ready.
     pub failure: watch::Sender<Option<String>>,
 }
 
 /// The simulated disk-full state of a node, and the run that it applies to.
 #[derive(Default)]
-pub(crate) struct PretendedDisk {
+pub(crate) struct FakeDiskState {
     is_full: bool,
     of: Weak<Services>,
 }
 
-impl PretendedDisk {
+impl FakeDiskState {
     pub(crate) fn is_full(&self) -> bool {
         self.is_full
     }
@@ -79,15 +79,15 @@ impl PretendedDisk {
 
 impl NodeRun {
     /// Starts a node without waiting for it to become ready.
-    pub(crate) fn begin(env: &Env, start: Start, links: NodeLinks) -> Result<NodeRun, String> {
+    pub(crate) fn begin(env: &Env, start: Start, links: DevNodeHandles) -> Result<NodeRun, String> {
         let (show, phase) = watch::channel(RunPhase::Starting);
-        let (ending, told) = watch::channel(None);
+        let (stop_mode, told) = watch::channel(None);
         let body = move || {
             let ended = run(start, &links, &show, told);
             show.send_replace(RunPhase::Ended(ended.err()));
         };
         env.thread("ottla-node", body).map_err(|failure| format!("cannot start a thread: {failure}"))?;
-        Ok(NodeRun { phase, ending })
+        Ok(NodeRun { phase, stop_mode })
     }
 
     /// The node's services; `None` unless it is ready. The node cannot be restarted while they are held.
@@ -112,8 +112,8 @@ impl NodeRun {
     }
 
     /// Signals the node to stop.
-    pub(crate) fn end(&self, ending: NodeEnding) {
-        self.ending.send_replace(Some(ending));
+    pub(crate) fn end(&self, stop_mode: NodeStopMode) {
+        self.stop_mode.send_replace(Some(stop_mode));
     }
 
     pub(crate) async fn ended(&self) {
@@ -125,9 +125,9 @@ impl NodeRun {
 /// The body of a node's thread.
 fn run(
     start: Start,
-    links: &NodeLinks,
+    links: &DevNodeHandles,
     show: &watch::Sender<RunPhase>,
-    told: watch::Receiver<Option<NodeEnding>>,
+    told: watch::Receiver<Option<NodeStopMode>>,
 ) -> Result<(), String> {
     let workers = std::thread::available_parallelism().map_or(1, usize::from).min(WORKERS_MAX);
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(workers).enable_all().build();
@@ -143,17 +143,17 @@ fn run(
 async fn serve(
     env: &Env,
     start: Start,
-    links: &NodeLinks,
+    links: &DevNodeHandles,
     show: &watch::Sender<RunPhase>,
-    told: watch::Receiver<Option<NodeEnding>>,
+    told: watch::Receiver<Option<NodeStopMode>>,
 ) -> Result<(), String> {
-    let ending = async || told.clone().wait_for(Option::is_some).await.ok().and_then(|ending| *ending);
-    let given_up = Box::pin(async { _ = ending().await });
+    let stop_mode = async || told.clone().wait_for(Option::is_some).await.ok().and_then(|stop_mode| *stop_mode);
+    let given_up = Box::pin(async { _ = stop_mode().await });
     let link = |services: &Arc<Services>| {
         services.faults.get_or_init(|| Arc::clone(&links.faults));
         links.disk.lock().attach(services);
     };
-    let started = match links.is_kept {
+    let started = match links.is_persistent {
         true => start_durable(env.clone(), start, &link, given_up).await,
         false => Server::start_throwaway(env.clone(), start, &link, given_up).await,
     };
@@ -164,14 +164,14 @@ async fn serve(
     show.send_replace(RunPhase::Ready(Arc::downgrade(server.services())));
     let outcome = tokio::select! {
         biased;
-        ending = ending() => Ok(ending),
+        stop_mode = stop_mode() => Ok(stop_mode),
         why = server.failed() => Err(why),
     };
     if let Err(why) = &outcome {
         links.failure.send_replace(Some(format!("node {}: {why}", server.services().node)));
     }
     match outcome {
-        Ok(Some(NodeEnding::Controlled)) => server.stop().await,
+        Ok(Some(NodeStopMode::Controlled)) => server.stop().await,
         _ => server.crash(),
     }
     outcome.map(drop)

@@ -10,7 +10,7 @@ use rustix::process::{Pid, getppid, test_kill_process};
 
 use ottla_base::env::Env;
 
-const PAUSE: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A process that is watched until it exits.
 pub struct WatchedProcess {
@@ -30,7 +30,7 @@ impl WatchedProcess {
     /// Waits for the process to exit.
     pub async fn ended(&self, env: &Env) {
         while !self.has_ended() {
-            env.sleep(PAUSE).await;
+            env.sleep(POLL_INTERVAL).await;
         }
     }
 

@@ -12,7 +12,7 @@ use crate::{AdvertisedAddresses, DevAddresses, DevFailure, NodeAddress};
 use ottla_base::env::Env;
 use ottla_base::ids::check_topic_name;
 use ottla_base::system::{ReservedPort, reserve_port};
-use ottla_config::{Config, Machine, Sources, parse_properties};
+use ottla_config::{Config, ExternalReaders, Sources, parse_properties};
 
 pub(crate) const HOST: &str = "127.0.0.1";
 pub const NODES_MAX: u16 = 9;
@@ -29,7 +29,8 @@ const SERVICES: [(&str, u16); 4] = [
 ];
 
 /// Settings that duplicate or contradict a setting that the plan controls.
-const RIVALS: [&str; 4] = ["broker.id", "log.dir", "controller.quorum.bootstrap.servers", "ottla.initial.controllers"];
+const CONFLICTING_KEYS: [&str; 4] =
+    ["broker.id", "log.dir", "controller.quorum.bootstrap.servers", "ottla.initial.controllers"];
 
 /// This setting keeps its normal default if the data directory is persistent.
 const SYNC: &str = "ottla.sync.before.ack";
@@ -89,7 +90,7 @@ pub struct DevOptions {
     pub topics: Vec<TopicSpec>,
     /// `--config` and `--override`.
     pub sources: Sources,
-    pub machine: Machine,
+    pub machine: ExternalReaders,
 }
 
 /// A second Kafka listener, because a client connects to the address that its listener advertises, and 127.0.0.1 means
@@ -123,7 +124,7 @@ impl FromStr for TopicSpec {
 pub(crate) struct DevPlan {
     pub addresses: DevAddresses,
     pub identity: DevIdentity,
-    pub is_kept: bool,
+    pub is_persistent: bool,
     /// The settings of the nodes, in the order of their ids.
     pub configs: Vec<Config>,
     pub topics: Vec<TopicSpec>,
@@ -154,10 +155,10 @@ impl DevPlan {
         directory: &Path,
         kept: Option<DevIdentity>,
     ) -> Result<DevPlan, DevFailure> {
-        let is_kept = options.data_dir.is_some();
+        let is_persistent = options.data_dir.is_some();
         let shown = directory.display();
         let data = directory.to_str().filter(|path| !path.contains(',')).ok_or_else(|| {
-            let source = if is_kept { "--data-dir" } else { "TMPDIR" };
+            let source = if is_persistent { "--data-dir" } else { "TMPDIR" };
             DevFailure::Usage(format!("{source}: {shown} contains a comma or is not valid UTF-8"))
         })?;
         let new = || DevIdentity { cluster_id: env.random_uuid().to_string(), nodes: options.nodes.unwrap_or(1) };
@@ -172,8 +173,8 @@ impl DevPlan {
         let ports = DevPorts::of(&options, nodes)?;
         let mut configs = Vec::new();
         for id in 1..=usize::from(nodes) {
-            let decided = decided(id, &ports, data, options.containers.as_ref());
-            let (config, warnings) = config(&options, nodes, decided).map_err(DevFailure::Usage)?;
+            let fixed_settings = fixed_settings(id, &ports, data, options.containers.as_ref());
+            let (config, warnings) = config(&options, nodes, fixed_settings).map_err(DevFailure::Usage)?;
             warnings.iter().filter(|_| id == 1).for_each(|warning| tracing::warn!("{warning}"));
             configs.push(config);
         }
@@ -181,7 +182,7 @@ impl DevPlan {
         Ok(DevPlan {
             addresses: ports.addresses(directory, options.containers.as_ref()),
             identity,
-            is_kept,
+            is_persistent,
             configs,
             default_ports: all_ports.copied().filter(|_| !options.free_ports).collect(),
             topics: options.topics,
@@ -263,7 +264,7 @@ impl DevPorts {
 }
 
 /// The settings of node `id` that the user cannot change.
-fn decided(
+fn fixed_settings(
     id: usize,
     ports: &DevPorts,
     data: &str,
@@ -305,11 +306,12 @@ fn decided(
 fn config(
     options: &DevOptions,
     nodes: u16,
-    decided: Vec<(&'static str, String)>,
+    fixed_settings: Vec<(&'static str, String)>,
 ) -> Result<(Config, Vec<String>), String> {
     let Sources { file, overrides, read_text, .. } = &options.sources;
     let of_file = file.as_ref().and_then(|(_, text)| parse_properties(text).ok()).unwrap_or_default();
-    let is_decided = |key: &&String| RIVALS.contains(&key.as_str()) || decided.iter().any(|(own, _)| own == key);
+    let is_decided =
+        |key: &&String| CONFLICTING_KEYS.contains(&key.as_str()) || fixed_settings.iter().any(|(own, _)| own == key);
     let given = || overrides.iter().map(|(key, _)| key).chain(of_file.keys());
     let refused: Vec<&str> = given().filter(is_decided).map(String::as_str).collect();
     if !refused.is_empty() {
@@ -322,7 +324,7 @@ fn config(
     }
     let is_waived = |key: &str| options.data_dir.is_some() && key == SYNC;
     let defaults = defaults(nodes).filter(|(key, _)| given().all(|given| given != key) && !is_waived(key));
-    let own = defaults.chain(decided).map(|(key, value)| (key.to_owned(), value));
+    let own = defaults.chain(fixed_settings).map(|(key, value)| (key.to_owned(), value));
     let overrides = overrides.iter().cloned().chain(own).collect();
     let sources = Sources { file: file.clone(), env: Vec::new(), overrides, read_text: *read_text };
     let loaded = Config::load_on(sources, options.machine).map_err(|refusal| refusal.to_string())?;
@@ -346,7 +348,7 @@ mod tests {
     fn planned(file: &str, overrides: &[(&str, &str)]) -> Result<DevPlan, DevFailure> {
         let overrides = overrides.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
         let sources = Sources { file: Some(("file".into(), file.into())), overrides, ..Sources::default() };
-        let machine = Machine { read_text: None, is_file: |_| false, read_kubernetes: None };
+        let machine = ExternalReaders { read_text: None, is_file: |_| false, read_kubernetes: None };
         let options = DevOptions {
             nodes: Some(3),
             data_dir: None,

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use crate::cluster::{DevCluster, DevNodes, FaultRejection};
-use crate::faults::{LeaderFaultSpec, NodeFaultSpec, RequestFaultSpec, ShownFault, StopFaultSpec, parse};
-use crate::node::NodeEnding;
+use crate::faults::{FaultView, LeaderFaultSpec, NodeFaultSpec, RequestFaultSpec, StopFaultSpec, parse};
+use crate::node::NodeStopMode;
 use ottla_api::faults::REQUEST_FAULTS_MAX;
 use ottla_base::env::{BoxFuture, Env, Listener};
 use ottla_web::{PlainRequest, WebResponse};
@@ -31,7 +31,7 @@ pub(crate) fn serve(env: &Env, listener: Box<dyn Listener>, cluster: &Arc<DevClu
 }
 
 async fn handle_request(cluster: Arc<DevCluster>, mut request: PlainRequest) -> WebResponse {
-    if !is_of_local_program(&request) {
+    if !is_from_local_client(&request) {
         return refusal(
             403,
             "the fault injection API requires a Host header of 127.0.0.1 or localhost, and rejects \
@@ -65,7 +65,7 @@ async fn carry_out(cluster: &DevCluster, action: &str, body: &[u8]) -> Result<Op
                 "cannot inject more than {REQUEST_FAULTS_MAX} faults: clear the existing faults first"
             ))
         };
-        return Ok(Some(json!(ShownFault::from(added.ok_or_else(full)?))));
+        return Ok(Some(json!(FaultView::from(added.ok_or_else(full)?))));
     }
     let node = |id: Option<i32>| id.map(|id| cluster.node(id)).transpose();
     let mut nodes = cluster.nodes().await;
@@ -77,7 +77,7 @@ async fn carry_out(cluster: &DevCluster, action: &str, body: &[u8]) -> Result<Op
         }
         "stop-node" => {
             let spec: StopFaultSpec = parse(body)?;
-            let ending = if spec.abrupt == Some(true) { NodeEnding::Abrupt } else { NodeEnding::Controlled };
+            let ending = if spec.abrupt == Some(true) { NodeStopMode::Abrupt } else { NodeStopMode::Controlled };
             nodes.stop(cluster.node(spec.node)?, ending).await?;
         }
         "start-node" => nodes.start(node(parse::<NodeFaultSpec>(body)?.node)?).await?,
@@ -94,13 +94,13 @@ async fn carry_out(cluster: &DevCluster, action: &str, body: &[u8]) -> Result<Op
 }
 
 fn state(cluster: &DevCluster, nodes: &DevNodes) -> Value {
-    let faults: Vec<ShownFault> = cluster.faults().list().into_iter().map(ShownFault::from).collect();
+    let faults: Vec<FaultView> = cluster.faults().list().into_iter().map(FaultView::from).collect();
     json!({ "faults": faults, "nodes": nodes.states() })
 }
 
 /// True if the request comes from a local client and not a web page. Browsers send the page's origin with every request
 /// that can change state.
-fn is_of_local_program(request: &PlainRequest) -> bool {
+fn is_from_local_client(request: &PlainRequest) -> bool {
     let host = request.header("host").and_then(|host| host.split(':').next());
     !request.has_header("origin") && matches!(host, Some("127.0.0.1" | "localhost"))
 }

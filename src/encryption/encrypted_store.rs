@@ -16,7 +16,7 @@ use ottla_base::meta_store::{MetaStore, StoreWrite};
 
 /// The row that marks a store as encrypted. Its value, one of the next two constants, shows whether old files may still
 /// hold plaintext values.
-const MARK: &[u8] = b"~encrypted";
+const MARKER_KEY: &[u8] = b"~encrypted";
 const CONVERTED: &[u8] = &[0];
 const PURGED: &[u8] = &[1];
 
@@ -38,8 +38,8 @@ impl EncryptedStore {
         ring: Option<&KeyRing>,
         purge: impl FnOnce() -> io::Result<()>,
     ) -> io::Result<Arc<dyn MetaStore>> {
-        let mark = inner.get(MARK)?;
-        let Some(ring) = ring else { return if mark.is_some() { Err(no_ring()) } else { Ok(inner) } };
+        let mark = inner.get(MARKER_KEY)?;
+        let Some(ring) = ring else { return if mark.is_some() { Err(missing_ring_error()) } else { Ok(inner) } };
         if mark.is_none() {
             ring.prepare(&[(METADATA, 0)]).map_err(io::Error::other)?;
         }
@@ -50,23 +50,27 @@ impl EncryptedStore {
         if mark.is_none() {
             let rows =
                 store.inner.scan(&[], &[0xff])?.into_iter().map(|(row, value)| store.encrypted(row, Some(value)));
-            store.inner.put_many(rows.chain([(MARK.to_vec(), Some(CONVERTED.to_vec()))]).collect(), true)?;
+            store.inner.put_many(rows.chain([(MARKER_KEY.to_vec(), Some(CONVERTED.to_vec()))]).collect(), true)?;
         }
         if mark.as_deref() != Some(PURGED) {
             purge()?;
-            store.inner.put_many(vec![(MARK.to_vec(), Some(PURGED.to_vec()))], true)?;
+            store.inner.put_many(vec![(MARKER_KEY.to_vec(), Some(PURGED.to_vec()))], true)?;
         }
         Ok(Arc::new(store))
     }
 
     /// True if these are the rows of an encrypted store.
     pub fn is_among(rows: &PlainRows) -> bool {
-        rows.iter().any(|(row, _)| row == MARK)
+        rows.iter().any(|(row, _)| row == MARKER_KEY)
     }
 
     /// Returns all rows of a store with plaintext values, whether or not the store is encrypted.
     pub fn plain_rows(rows: PlainRows, ring: Option<&KeyRing>) -> io::Result<PlainRows> {
-        if EncryptedStore::is_among(&rows) { decrypted_rows(ring.ok_or_else(no_ring)?, rows) } else { Ok(rows) }
+        if EncryptedStore::is_among(&rows) {
+            decrypted_rows(ring.ok_or_else(missing_ring_error)?, rows)
+        } else {
+            Ok(rows)
+        }
     }
 
     fn encrypted(&self, row: Vec<u8>, value: Option<Vec<u8>>) -> StoreWrite {
@@ -98,7 +102,7 @@ impl MetaStore for EncryptedStore {
 }
 
 fn decrypted_rows(ring: &KeyRing, rows: PlainRows) -> io::Result<PlainRows> {
-    let rows = rows.into_iter().filter(|(row, _)| row != MARK);
+    let rows = rows.into_iter().filter(|(row, _)| row != MARKER_KEY);
     rows.map(|(row, stored)| decrypted(ring, &row, &stored).map(|plain| (row, plain))).collect()
 }
 
@@ -108,7 +112,7 @@ fn decrypted(ring: &KeyRing, row: &[u8], stored: &[u8]) -> io::Result<Vec<u8>> {
         .map_err(|error| io::Error::other(format!("cannot read metadata entry {}: {error}", row.escape_ascii())))
 }
 
-fn no_ring() -> io::Error {
+fn missing_ring_error() -> io::Error {
     io::Error::other(
         "the metadata is encrypted, so reading it requires ottla.encryption.root.key and this node's key ring",
     )

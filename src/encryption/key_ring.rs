@@ -12,7 +12,7 @@ use parking_lot::{Mutex, RwLock};
 
 use crate::data_key::{DataKey, key_id_of, random};
 use crate::key_error::KeyError;
-use crate::ring_file::{RingNote, RingPlace};
+use crate::ring_file::{KeyRingLocation, KeyRingMarker};
 use crate::root_keys::{RootKeys, fingerprint};
 use ottla_base::formats;
 use ottla_base::ids::{KafkaUuid, TopicId};
@@ -21,7 +21,7 @@ use ottla_base::ids::{KafkaUuid, TopicId};
 pub(crate) const METADATA: TopicId = KafkaUuid::ZERO;
 const MAGIC: &[u8; 8] = formats::KEY_RING_1.marker();
 /// Magic, ring id and serial: not encrypted, but authenticated.
-const HEAD_BYTES: usize = 8 + 16 + 8;
+const HEADER_BYTES: usize = 8 + 16 + 8;
 /// Key id, topic id, generation, whether it is retired, key.
 const ENTRY_BYTES: usize = 8 + 16 + 4 + 1 + 32;
 
@@ -31,7 +31,7 @@ pub struct KeyRing(Arc<SharedRing>);
 
 struct SharedRing {
     root: RootKeys,
-    place: RingPlace,
+    place: KeyRingLocation,
     /// The tag of the last ring that this process tried to write. Locked during a change.
     attempted: Mutex<Option<[u8; 16]>>,
     contents: RwLock<RingContents>,
@@ -39,7 +39,7 @@ struct SharedRing {
 
 #[derive(Clone)]
 struct RingContents {
-    note: RingNote,
+    note: KeyRingMarker,
     by_id: BTreeMap<u64, RingEntry>,
     /// The keys that are not retired.
     live: BTreeMap<(TopicId, u32), DataKey>,
@@ -55,7 +55,7 @@ struct RingEntry {
 
 impl KeyRing {
     /// Reads a key ring without writing anything. Returns `None` if there is none. Blocking.
-    pub fn open(root: &RootKeys, place: RingPlace) -> Result<Option<KeyRing>, KeyError> {
+    pub fn open(root: &RootKeys, place: KeyRingLocation) -> Result<Option<KeyRing>, KeyError> {
         let Some(stored) = place.read()? else { return Ok(None) };
         let contents = RingContents::decode(root, &stored)
             .map_err(|error| KeyError::Unusable(format!("cannot open {place}: {error}")))?;
@@ -63,11 +63,12 @@ impl KeyRing {
     }
 
     /// Reads a ring, or writes an empty one if there is none. Blocking.
-    pub fn open_or_create(root: &RootKeys, place: RingPlace) -> Result<KeyRing, KeyError> {
+    pub fn open_or_create(root: &RootKeys, place: KeyRingLocation) -> Result<KeyRing, KeyError> {
         if let Some(ring) = KeyRing::open(root, place.clone())? {
             return Ok(ring);
         }
-        let note = RingNote { ring: KafkaUuid(u128::from_be_bytes(random())), serial: 0, root: root.fingerprint() };
+        let note =
+            KeyRingMarker { ring: KafkaUuid(u128::from_be_bytes(random())), serial: 0, root: root.fingerprint() };
         let ring = KeyRing::of(root, place, RingContents { note, by_id: BTreeMap::new(), live: BTreeMap::new() });
         ring.change(|_| true)?;
         Ok(ring)
@@ -75,7 +76,7 @@ impl KeyRing {
 
     /// Creates an empty key ring that exists only in memory, for tests.
     pub fn in_memory(root: &RootKeys) -> KeyRing {
-        KeyRing::open_or_create(root, RingPlace::Memory(Default::default())).expect("memory can be written")
+        KeyRing::open_or_create(root, KeyRingLocation::Memory(Default::default())).expect("memory can be written")
     }
 
     pub fn root(&self) -> &RootKeys {
@@ -83,7 +84,7 @@ impl KeyRing {
     }
 
     /// The ring's id and serial, and the root key that wraps it on disk.
-    pub fn note(&self) -> RingNote {
+    pub fn note(&self) -> KeyRingMarker {
         self.0.contents.read().note.clone()
     }
 
@@ -153,7 +154,7 @@ impl KeyRing {
         self.change(|contents| contents.note.root != self.0.root.fingerprint())
     }
 
-    fn of(root: &RootKeys, place: RingPlace, contents: RingContents) -> KeyRing {
+    fn of(root: &RootKeys, place: KeyRingLocation, contents: RingContents) -> KeyRing {
         let root = root.clone();
         let attempted = Mutex::default();
         let contents = RwLock::new(contents);
@@ -178,7 +179,7 @@ impl KeyRing {
             contents.note.serial += 1;
             let stored = contents.encode(&self.0.root);
             *attempted = stored.last_chunk().copied();
-            contents.note.root = fingerprint(key_id_of(&stored[HEAD_BYTES..]).unwrap_or_default());
+            contents.note.root = fingerprint(key_id_of(&stored[HEADER_BYTES..]).unwrap_or_default());
             place.write(&stored, &contents.note)?;
             *self.0.contents.write() = contents;
         }
@@ -225,9 +226,9 @@ impl RingContents {
             )
         };
         let (ring, serial) = id_and_serial(stored).ok_or_else(other)?;
-        let (head, wrapped) = stored.split_at(HEAD_BYTES);
+        let (head, wrapped) = stored.split_at(HEADER_BYTES);
         let entries = root.decrypt(head, wrapped)?;
-        let note = RingNote { ring, serial, root: fingerprint(key_id_of(wrapped).unwrap_or_default()) };
+        let note = KeyRingMarker { ring, serial, root: fingerprint(key_id_of(wrapped).unwrap_or_default()) };
         let mut contents = RingContents { note, by_id: BTreeMap::new(), live: BTreeMap::new() };
         for mut fields in entries.chunks_exact(ENTRY_BYTES) {
             let id = u64::from_be_bytes(take(&mut fields));
@@ -243,7 +244,7 @@ impl RingContents {
 /// Reads the id and serial number from the header of a stored ring, without authenticating them. Returns `None` if
 /// `stored` is not a key ring.
 pub(crate) fn id_and_serial(stored: &[u8]) -> Option<(KafkaUuid, u64)> {
-    let mut fields = stored.get(..HEAD_BYTES)?.strip_prefix(MAGIC)?;
+    let mut fields = stored.get(..HEADER_BYTES)?.strip_prefix(MAGIC)?;
     Some((KafkaUuid(u128::from_be_bytes(take(&mut fields))), u64::from_be_bytes(take(&mut fields))))
 }
 

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use crate::key_error::KeyError;
 use crate::key_ring::{KeyRing, id_and_serial};
-use crate::ring_file::{KEY_RING_FILE, RingNote, RingPlace};
+use crate::ring_file::{KEY_RING_FILE, KeyRingLocation, KeyRingMarker};
 use crate::root_keys::RootKeys;
 
 /// The locations of a node's keys. The default is a node without encryption.
@@ -38,9 +38,9 @@ impl KeySettings {
 
     /// Like [`KeySettings::find_ring`], but for each of the `directories`, which may belong to different nodes.
     pub fn find_rings(&self, directories: &[PathBuf]) -> Result<Vec<Option<KeyRing>>, KeyError> {
-        let notes = notes_of(directories)?;
+        let notes = read_markers(directories)?;
         let Some((first, note)) = notes.first() else { return Ok(vec![None; directories.len()]) };
-        let root = RootKeys::load(self.root_source.as_deref().ok_or_else(|| no_root(first, note))?)?;
+        let root = RootKeys::load(self.root_source.as_deref().ok_or_else(|| missing_root_error(first, note))?)?;
         let named = || self.other_rings.iter().chain(&self.ring_path).cloned();
         let candidates: Vec<PathBuf> = named().chain(directories.iter().map(|it| it.join(KEY_RING_FILE))).collect();
         let ring_of = |directory: &PathBuf| {
@@ -56,11 +56,11 @@ impl KeySettings {
 
     /// Like [`KeySettings::find_ring`], but for a process that holds the locks of the `directories` and will write to
     /// them. With a root key, they are encrypted from now on: a missing ring is created, by default in `home`, and a
-    /// `RingNote` is written to each directory. Returns `None` without a root key. Blocking.
+    /// `KeyRingMarker` is written to each directory. Returns `None` without a root key. Blocking.
     pub fn take_ring(&self, directories: &[PathBuf], home: &Path) -> Result<Option<KeyRing>, KeyError> {
-        let notes = notes_of(directories)?;
+        let notes = read_markers(directories)?;
         let Some(source) = &self.root_source else {
-            return notes.first().map_or(Ok(None), |(directory, note)| Err(no_root(directory, note)));
+            return notes.first().map_or(Ok(None), |(directory, note)| Err(missing_root_error(directory, note)));
         };
         let root = RootKeys::load(source)?;
         let path = self.path_of_ring(directories, home);
@@ -68,7 +68,7 @@ impl KeySettings {
             Some(ring) => ring,
             None => KeyRing::open_or_create(
                 &root,
-                RingPlace::File { path: path.clone(), directories: directories.to_vec() },
+                KeyRingLocation::File { path: path.clone(), directories: directories.to_vec() },
             )?,
         };
         // Errors are only logged: the ring stays usable with the root key that just opened it, and a full disk must not
@@ -95,10 +95,11 @@ impl KeySettings {
         root: &RootKeys,
         path: &Path,
         directories: &[PathBuf],
-        notes: &[(&Path, RingNote)],
+        notes: &[(&Path, KeyRingMarker)],
     ) -> Result<Option<KeyRing>, KeyError> {
-        let ring = KeyRing::open(root, RingPlace::File { path: path.to_owned(), directories: directories.to_vec() })?;
-        for (directory, RingNote { ring: id, serial, .. }) in notes {
+        let ring =
+            KeyRing::open(root, KeyRingLocation::File { path: path.to_owned(), directories: directories.to_vec() })?;
+        for (directory, KeyRingMarker { ring: id, serial, .. }) in notes {
             let found = match ring.as_ref().map(KeyRing::note) {
                 None => "is missing. Backups do not include the key ring".to_owned(),
                 Some(held) if held.ring != *id => format!("is a different key ring with ID {}", held.ring),
@@ -126,15 +127,15 @@ impl std::fmt::Debug for KeySettings {
     }
 }
 
-fn notes_of(directories: &[PathBuf]) -> Result<Vec<(&Path, RingNote)>, KeyError> {
+fn read_markers(directories: &[PathBuf]) -> Result<Vec<(&Path, KeyRingMarker)>, KeyError> {
     let mut notes = Vec::new();
     for directory in directories {
-        notes.extend(RingNote::read(directory)?.map(|note| (directory.as_path(), note)));
+        notes.extend(KeyRingMarker::read(directory)?.map(|note| (directory.as_path(), note)));
     }
     Ok(notes)
 }
 
-fn no_root(directory: &Path, RingNote { ring, root, .. }: &RingNote) -> KeyError {
+fn missing_root_error(directory: &Path, KeyRingMarker { ring, root, .. }: &KeyRingMarker) -> KeyError {
     KeyError::Unusable(format!(
         "{} is encrypted, but ottla.encryption.root.key is not set. Set it to the root key that this node used (last \
          known fingerprint: {root}; key ring ID: {ring})",

@@ -28,7 +28,7 @@ pub use encrypted_store::EncryptedStore;
 pub use key_error::{KeyError, RETIRED};
 pub use key_ring::KeyRing;
 pub use key_settings::KeySettings;
-pub use ring_file::{KEY_RING_FILE, MemoryRing, RING_NOTE_FILE, RingNote, RingPlace};
+pub use ring_file::{KEY_RING_FILE, KeyRingLocation, KeyRingMarker, MemoryRing, RING_MARKER_FILE};
 pub use root_keys::{RootKeys, fingerprint, fingerprints};
 pub use root_source::new_root_key;
 

@@ -20,7 +20,7 @@ use crate::key_error::KeyError;
 const SOURCE_BYTES_MAX: u64 = 16 << 10;
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 const COMMAND_POLL: Duration = Duration::from_millis(5);
-const HOW: &str = "A root key is 32 random bytes in base64 or hex; generate one with `openssl rand -base64 32`";
+const USAGE_HINT: &str = "A root key is 32 random bytes in base64 or hex; generate one with `openssl rand -base64 32`";
 
 /// Generates a random root key, in the format of a root key source.
 pub fn new_root_key() -> String {
@@ -32,7 +32,7 @@ pub(crate) fn read(source: &str) -> Result<Vec<KeyBytes>, KeyError> {
     let unusable = |why: String| KeyError::Unusable(format!("ottla.encryption.root.key: {why}"));
     let named = source.split_once(':').map(|(kind, name)| (kind.trim(), name.trim()));
     // A key that was pasted in place of a name must not be printed in an error message.
-    let (what, bytes) = match named.filter(|(_, name)| !name.is_empty() && !is_pasted_key(name)) {
+    let (what, bytes) = match named.filter(|(_, name)| !name.is_empty() && !is_inline_key(name)) {
         Some(("file", path)) => {
             let path = path.strip_prefix("//").filter(|path| path.starts_with('/')).unwrap_or(path);
             (format!("the file {path}"), File::open(path).and_then(read_bounded))
@@ -54,7 +54,7 @@ pub(crate) fn read(source: &str) -> Result<Vec<KeyBytes>, KeyError> {
 /// Parses at least one key from text. Keys are separated by whitespace or commas, and `#` starts a comment.
 pub(crate) fn parse(bytes: &[u8]) -> Result<Vec<KeyBytes>, String> {
     if bytes.len() as u64 > SOURCE_BYTES_MAX {
-        return Err(format!("is too large: the limit for root keys is 16 KiB. {HOW}"));
+        return Err(format!("is too large: the limit for root keys is 16 KiB. {USAGE_HINT}"));
     }
     let text = match bytes.strip_prefix(b"\xff\xfe") {
         // Windows PowerShell's `>` writes UTF-16.
@@ -68,10 +68,10 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Vec<KeyBytes>, String> {
     for (line, number) in text.replace("\r\n", "\n").split(['\n', '\r']).zip(1..) {
         let words = line.split('#').next().unwrap_or_default();
         for word in words.split(|c: char| c.is_whitespace() || c == ',' || c == '\u{feff}').filter(|w| !w.is_empty()) {
-            keys.push(decode(word).ok_or_else(|| format!("has an invalid key on line {number}. {HOW}"))?);
+            keys.push(decode(word).ok_or_else(|| format!("has an invalid key on line {number}. {USAGE_HINT}"))?);
         }
     }
-    if keys.is_empty() { Err(format!("contains no key. {HOW}")) } else { Ok(keys) }
+    if keys.is_empty() { Err(format!("contains no key. {USAGE_HINT}")) } else { Ok(keys) }
 }
 
 fn decode(word: &str) -> Option<KeyBytes> {
@@ -92,7 +92,7 @@ fn decode(word: &str) -> Option<KeyBytes> {
 
 /// True if `name` looks like a key. A path or name of 43 characters may be valid base64 by chance, so base64 is treated
 /// as a key only with its padding.
-fn is_pasted_key(name: &str) -> bool {
+fn is_inline_key(name: &str) -> bool {
     name.len() != 43 && decode(name).is_some()
 }
 

@@ -36,8 +36,8 @@ fn root() -> RootKeys {
     RootKeys::from_lines(HEX).unwrap()
 }
 
-fn file_place(path: &Path) -> RingPlace {
-    RingPlace::File { path: path.to_owned(), directories: Vec::new() }
+fn file_place(path: &Path) -> KeyRingLocation {
+    KeyRingLocation::File { path: path.to_owned(), directories: Vec::new() }
 }
 
 /// A data directory, and the settings of a node whose root key is in a file beside it.
@@ -55,7 +55,7 @@ fn stored_bytes_open_for_ever() {
     let path = folder.path().join("ring");
     fs::write(&path, unhex(GOLDEN_RING)).unwrap();
     let ring = KeyRing::open(&root(), file_place(&path)).unwrap().unwrap();
-    assert_eq!(ring.note(), RingNote { ring: KafkaUuid(9), serial: 3, root: FINGERPRINT.into() });
+    assert_eq!(ring.note(), KeyRingMarker { ring: KafkaUuid(9), serial: 3, root: FINGERPRINT.into() });
     assert_eq!(ring.key(1).unwrap_err(), KeyError::Retired(1));
     for key in [ring.writing_key(TOPIC, 5).unwrap(), root().unwrap(&unhex(GOLDEN_WRAPPED), b"context").unwrap()] {
         assert_eq!(key.decrypt(b"place", &unhex(GOLDEN_DATA)).unwrap(), b"secret");
@@ -139,7 +139,7 @@ fn no_nonce_comes_back_when_a_key_is_loaded_again() {
 
 #[test]
 fn a_retired_key_is_gone_and_its_id_stays() {
-    let place = RingPlace::Memory(MemoryRing::default());
+    let place = KeyRingLocation::Memory(MemoryRing::default());
     let ring = KeyRing::open_or_create(&root(), place.clone()).unwrap();
     ring.prepare(&[(TOPIC, 0), (TOPIC, 4), (KafkaUuid(8), 0)]).unwrap();
     let old = ring.writing_key(TOPIC, 0).unwrap().id();
@@ -182,7 +182,7 @@ fn the_root_key_rotates_although_the_old_one_has_left_its_file() {
     ring.root().reload().and_then(|()| ring.rewrap()).unwrap();
     assert!(!ring.root().is_current(&wrapped) && ring.root().unwrap(&wrapped, b"").is_ok());
     assert_eq!(keys.find_ring(&directories).unwrap().unwrap().note(), ring.note());
-    assert_ne!(RingNote::read(&directories[0]).unwrap().unwrap().root, FINGERPRINT);
+    assert_ne!(KeyRingMarker::read(&directories[0]).unwrap().unwrap().root, FINGERPRINT);
 }
 
 #[test]
@@ -201,7 +201,7 @@ fn a_directory_says_which_keys_it_needs() {
         for refusal in [keys.take_ring(&directories, home), keys.find_ring(&directories)].map(Result::unwrap_err) {
             assert!(refusal.to_string().contains(says), "{refusal}");
         }
-        assert_eq!(RingNote::read(home), Ok(Some(ring.note())));
+        assert_eq!(KeyRingMarker::read(home), Ok(Some(ring.note())));
     };
     refused(&KeySettings::default(), FINGERPRINT);
     let kept = folder.path().join("kept");

@@ -7,17 +7,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::time::Instant;
 
-use crate::FAILED_PAUSE;
-use crate::passes::Passes;
+use crate::FAILURE_BACKOFF;
+use crate::passes::ErasurePasses;
 use ottla_base::env::{Env, SupervisedProgress};
 use ottla_base::ids::{KafkaUuid, TopicId};
 use ottla_config::Config;
 use ottla_encryption::KeyError;
 use ottla_metadata::maintenance_broker;
-use ottla_metadata::{ClusterImage, DELETED_MAX, Job, JobKind, JobState, JobWork, Metadata, awaited_by, earlier_ids};
-use ottla_partitions::{DiskCare, Partitions};
+use ottla_metadata::{ClusterImage, DELETED_MAX, Job, JobKind, JobState, JobWork, Metadata, awaited_by, previous_ids};
+use ottla_partitions::{DiskMaintenance, Partitions};
 
-pub(crate) struct Duties {
+pub(crate) struct ErasureTasks {
     env: Env,
     metadata: Metadata,
     is_broker: bool,
@@ -35,14 +35,14 @@ pub(crate) struct Duties {
     progress: SupervisedProgress,
 }
 
-impl Duties {
-    pub(crate) fn new(env: &Env, metadata: Metadata, config: &Config, partitions: &Partitions) -> Duties {
+impl ErasureTasks {
+    pub(crate) fn new(env: &Env, metadata: Metadata, config: &Config, partitions: &Partitions) -> ErasureTasks {
         let is_broker = config.has_role("broker");
         let has_tier = config.has_tier();
         let partitions = partitions.clone();
         let retry_at = env.now();
         let (owed, done) = Default::default();
-        Duties {
+        ErasureTasks {
             env: env.clone(),
             metadata,
             is_broker,
@@ -62,28 +62,28 @@ impl Duties {
     }
 
     /// Does all the work that the completed passes allow. `image` must already be in effect on this node.
-    pub(crate) async fn fulfil(&mut self, image: &ClusterImage, passes: &mut Passes) {
+    pub(crate) async fn run_pending(&mut self, image: &ClusterImage, passes: &mut ErasurePasses) {
         let new = image.orders.iter().rev().take_while(|state| state.order.id > self.seen);
-        let owed: Vec<u32> = new.filter(|state| self.owes(state)).map(|state| state.order.id).collect();
+        let owed: Vec<u32> = new.filter(|state| self.must_report(state)).map(|state| state.order.id).collect();
         self.owed.extend(owed);
         self.seen = image.orders.latest();
         if self.env.now() >= self.retry_at {
             match self.carry_out(image, passes).await {
-                Err(why) if !DiskCare(&self.partitions).is_closed() => {
+                Err(why) if !DiskMaintenance(&self.partitions).is_closed() => {
                     tracing::error!(why, "cannot complete an erasure or key rotation job, retrying");
                     self.progress.fail(why);
-                    self.retry_at = self.env.now() + FAILED_PAUSE;
+                    self.retry_at = self.env.now() + FAILURE_BACKOFF;
                 }
                 _ => self.progress.finish(),
             }
         }
         self.report(image).await;
-        self.give_up_tier(image).await;
+        self.abandon_tier(image).await;
     }
 
     /// True if this node must still run and report the job. A broker that had left the cluster also reports jobs that
     /// completed without it. A controller has only a key ring.
-    fn owes(&self, state: &JobState) -> bool {
+    fn must_report(&self, state: &JobState) -> bool {
         let node = self.partitions.node();
         let is_concerned = match self.is_broker {
             true => state.completed_ms.is_none() || state.order.brokers.contains(&node),
@@ -92,13 +92,13 @@ impl Duties {
         is_concerned && !state.nodes.contains_key(&node)
     }
 
-    async fn carry_out(&mut self, image: &ClusterImage, passes: &mut Passes) -> Result<(), String> {
+    async fn carry_out(&mut self, image: &ClusterImage, passes: &mut ErasurePasses) -> Result<(), String> {
         let owed = self.owed.iter().filter_map(|id| image.orders.by_id(*id)).map(|state| &*state.order);
         let mut ready: Vec<(&Job, JobWork)> = owed.filter_map(|job| Some((job, self.work_in_logs(job)?))).collect();
         let removes = |job: &Job| !matches!(job.kind, JobKind::Rotate | JobKind::RotateRoot);
         let mut topics = passes.finished();
         for (job, _) in ready.iter().filter(|(job, _)| removes(job)) {
-            topics.extend(earlier_ids(&image.topics, &job.topic_name, job.topic).into_iter().chain([job.topic]));
+            topics.extend(previous_ids(&image.topics, &job.topic_name, job.topic).into_iter().chain([job.topic]));
         }
         // A failed job does not block other jobs.
         let mut outcome = if topics.is_empty() { Ok(()) } else { self.purge(image, &topics).await };
@@ -169,7 +169,7 @@ impl Duties {
             }
             JobKind::EraseAndRetire | JobKind::Retire => {
                 // The operator specifies a topic by name, and older backups may hold that name under other topic ids.
-                let earlier = earlier_ids(&image.topics, &job.topic_name, job.topic);
+                let earlier = previous_ids(&image.topics, &job.topic_name, job.topic);
                 earlier.into_iter().map(|topic| (topic, u32::MAX)).chain([(job.topic, job.id)]).collect()
             }
             JobKind::RetireDeleted => {
@@ -195,7 +195,7 @@ impl Duties {
 
     /// The manifest remains after `ottla.tier.url` is unset. The broker that would be the tier maintainer then reports
     /// that no broker maintains the tier.
-    async fn give_up_tier(&mut self, image: &ClusterImage) {
+    async fn abandon_tier(&mut self, image: &ClusterImage) {
         let maintainer = || maintenance_broker(&image.brokers);
         let is_due =
             !self.has_tier && ottla_metadata::has_bucket(image) && maintainer() == Some(self.partitions.node());

@@ -21,16 +21,16 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 
-use crate::duties::Duties;
-use crate::passes::Passes;
+use crate::duties::ErasureTasks;
+use crate::passes::ErasurePasses;
 use ottla_base::env::Env;
 use ottla_config::Config;
 use ottla_metadata::Metadata;
 use ottla_partitions::Partitions;
 
 /// The pause while work is blocked on something else, and the pause after a failure.
-const WAITING_PAUSE: Duration = Duration::from_millis(500);
-const FAILED_PAUSE: Duration = Duration::from_secs(10);
+const BLOCKED_BACKOFF: Duration = Duration::from_millis(500);
+const FAILURE_BACKOFF: Duration = Duration::from_secs(10);
 
 /// The dependencies of the erasure task.
 pub struct Eraser {
@@ -45,18 +45,18 @@ impl Eraser {
     pub async fn run(self) {
         let Eraser { env, config, metadata, partitions } = self;
         let mut images = metadata.watch();
-        let mut passes = Passes::new(&env, &config, &partitions);
-        let mut duties = Duties::new(&env, metadata, &config.load(), &partitions);
+        let mut passes = ErasurePasses::new(&env, &config, &partitions);
+        let mut duties = ErasureTasks::new(&env, metadata, &config.load(), &partitions);
         loop {
             let image = images.borrow_and_update().clone();
             partitions.reconciled_to(image.index.next_offset).await;
-            let has_more = passes.take_turns(&image.orders).await;
-            duties.fulfil(&image, &mut passes).await;
+            let has_more = passes.run_turns(&image.orders).await;
+            duties.run_pending(&image, &mut passes).await;
             if has_more {
                 continue;
             }
             if !passes.is_idle() || !duties.is_idle() {
-                env.sleep(WAITING_PAUSE).await;
+                env.sleep(BLOCKED_BACKOFF).await;
                 continue;
             }
             tokio::select! {

@@ -11,19 +11,19 @@ use arc_swap::ArcSwap;
 use futures_util::FutureExt;
 use tokio::time::Instant;
 
-use crate::FAILED_PAUSE;
+use crate::FAILURE_BACKOFF;
 use ottla_base::env::{Env, SupervisedProgress};
 use ottla_base::ids::{PartitionIndex, TopicId, TopicIdPartition};
 use ottla_base::pacing::time_at_rate;
 use ottla_config::Config;
 use ottla_metadata::Jobs;
-use ottla_partitions::{DiskCare, Partitions, RewriteTurn};
+use ottla_partitions::{DiskMaintenance, Partitions, RewriteOutcome};
 
 /// The number of steps in one turn. Each step covers about a megabyte.
 const TURN_STEPS: u32 = 128;
 const PAUSE_MAX: Duration = Duration::from_secs(3600);
 
-pub(crate) struct Passes {
+pub(crate) struct ErasurePasses {
     env: Env,
     config: Arc<ArcSwap<Config>>,
     partitions: Partitions,
@@ -35,10 +35,17 @@ pub(crate) struct Passes {
     failing: BTreeMap<TopicIdPartition, SupervisedProgress>,
 }
 
-impl Passes {
-    pub(crate) fn new(env: &Env, config: &Arc<ArcSwap<Config>>, partitions: &Partitions) -> Passes {
+impl ErasurePasses {
+    pub(crate) fn new(env: &Env, config: &Arc<ArcSwap<Config>>, partitions: &Partitions) -> ErasurePasses {
         let (pending, unpurged, failing) = Default::default();
-        Passes { env: env.clone(), config: config.clone(), partitions: partitions.clone(), pending, unpurged, failing }
+        ErasurePasses {
+            env: env.clone(),
+            config: config.clone(),
+            partitions: partitions.clone(),
+            pending,
+            unpurged,
+            failing,
+        }
     }
 
     pub(crate) fn is_idle(&self) -> bool {
@@ -53,19 +60,19 @@ impl Passes {
     }
 
     /// Gives every log a turn. Returns true if any log can continue immediately.
-    pub(crate) async fn take_turns(&mut self, jobs: &Jobs) -> bool {
+    pub(crate) async fn run_turns(&mut self, jobs: &Jobs) -> bool {
         self.more().now_or_never();
         let now = self.env.now();
         let mut has_more = false;
         let due: Vec<_> = self.pending.iter().filter(|(_, from)| **from <= now).map(|(id, _)| *id).collect();
         for id in due {
-            match self.take_turn(id, jobs).await {
-                Some(RewriteTurn::Done) => {
+            match self.run_turn(id, jobs).await {
+                Some(RewriteOutcome::Done) => {
                     self.pending.remove(&id);
                     self.unpurged.insert(id.topic);
                 }
-                Some(turn) => has_more |= turn == RewriteTurn::More,
-                None => _ = self.pending.insert(id, self.env.now() + FAILED_PAUSE),
+                Some(turn) => has_more |= turn == RewriteOutcome::More,
+                None => _ = self.pending.insert(id, self.env.now() + FAILURE_BACKOFF),
             }
             self.env.make_way().await;
         }
@@ -73,22 +80,22 @@ impl Passes {
     }
 
     /// Gives one log a turn. Returns `None` after a failure.
-    async fn take_turn(&mut self, id: TopicIdPartition, jobs: &Jobs) -> Option<RewriteTurn> {
+    async fn run_turn(&mut self, id: TopicIdPartition, jobs: &Jobs) -> Option<RewriteOutcome> {
         let failing = self.failing.remove(&id);
-        let Ok(partition) = self.partitions.hosted(id) else { return Some(RewriteTurn::Done) };
+        let Ok(partition) = self.partitions.hosted(id) else { return Some(RewriteOutcome::Done) };
         let env = &self.env;
         let rate = self.config.load().broker().log_cleaner_io_max_bytes_per_second;
         let mut resumed = env.now();
         let pause = |bytes| {
             let worked = env.now().saturating_duration_since(resumed);
-            resumed = env.now() + pause_after(worked, bytes, rate);
+            resumed = env.now() + throttle_delay(worked, bytes, rate);
             env.sleep_until(resumed)
         };
         let turn = partition.rewrite(jobs, TURN_STEPS, pause).await;
         let report = |why: &String| {
             let name = format!("the erasure or encryption of {partition:?}");
             self.failing.entry(id).or_insert(failing.unwrap_or_else(|| SupervisedProgress::new(env, name))).fail(why);
-            if !DiskCare(&self.partitions).is_closed() {
+            if !DiskMaintenance(&self.partitions).is_closed() {
                 tracing::error!(?partition, why, "cannot rewrite the log to erase or encrypt records, retrying");
             }
         };
@@ -109,7 +116,7 @@ impl Passes {
 }
 
 /// How long to wait after a step to stay within the rate. A rate of 0 or less means unlimited.
-fn pause_after(worked: Duration, bytes: u64, bytes_per_second: f64) -> Duration {
+fn throttle_delay(worked: Duration, bytes: u64, bytes_per_second: f64) -> Duration {
     time_at_rate(bytes, bytes_per_second).saturating_sub(worked).min(PAUSE_MAX)
 }
 
@@ -119,7 +126,7 @@ mod tests {
 
     #[test]
     fn a_step_keeps_to_the_rate() {
-        let pause_ms = |rate| pause_after(Duration::from_millis(10), 1000, rate).as_millis();
+        let pause_ms = |rate| throttle_delay(Duration::from_millis(10), 1000, rate).as_millis();
         assert_eq!([f64::MAX, 0.0, -1.0, 1000.0].map(pause_ms), [0, 0, 0, 990]);
     }
 }

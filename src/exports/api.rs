@@ -1,8 +1,9 @@
 //! The frozen list of the paths below `ottla::api`.
 
 pub use ottla_api::{
-    Body, Connection, Context, LedTierTopic, MirrorDesk, Reply, ServiceParts, Services, SupportedFeature, apis,
-    apis_markdown, check_settings, in_process_client, supported_features, survey_bucket, survey_tier, verify_produced,
+    Body, Connection, Context, LeaderTierTopic as LedTierTopic, MirrorControl as MirrorDesk, Reply, ServiceParts,
+    Services, SupportedFeature, apis, apis_markdown, check_settings, in_process_client,
+    summarize_bucket as survey_bucket, summarize_tier as survey_tier, supported_features, verify_produced,
 };
 
 pub mod acl_authorizer {
@@ -24,9 +25,9 @@ pub mod authentication {
 
 pub mod authorizer {
     pub use ottla_api::authorizer::{
-        Access, CLUSTER_NAME, Operation, Permissions as Rights, Requirement, ResourceType,
+        Access, AclRequirement as Requirement, CLUSTER_NAME, Operation, Permissions as Rights, ResourceType,
     };
-    pub use ottla_broker::authorizer::{Authorizer, Question, Requester};
+    pub use ottla_broker::authorizer::{AuthorizationAction as Question, Authorizer, Requester};
 }
 
 pub mod broker_peers {
@@ -35,7 +36,9 @@ pub mod broker_peers {
 }
 
 pub mod config_changes {
-    pub use ottla_api::config_changes::{RowOf, broker_changes, changes, check_form};
+    pub use ottla_api::config_changes::{
+        SettingLookupFn as RowOf, broker_changes, changes, check_well_formed as check_form,
+    };
 
     pub mod operation {
         pub use ottla_api::config_changes::operation::{APPEND, DELETE, SET, SUBTRACT};
@@ -43,7 +46,7 @@ pub mod config_changes {
 }
 
 pub mod config_views {
-    pub use ottla_api::config_views::{Detail, created, described, logger};
+    pub use ottla_api::config_views::{ConfigDetailOptions as Detail, created, described, logger};
 
     pub mod resource {
         pub use ottla_api::config_views::resource::{ALL, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
@@ -79,7 +82,9 @@ pub mod features {
 }
 
 pub mod fetch_body {
-    pub use ottla_api::fetch_body::{Fetched, FetchedPartition, NAMES_LEADERS_SINCE};
+    pub use ottla_api::fetch_body::{
+        CURRENT_LEADER_SINCE as NAMES_LEADERS_SINCE, FetchResponseBody as Fetched, FetchedPartition,
+    };
 }
 
 pub mod fetch_session {
@@ -89,7 +94,7 @@ pub mod fetch_session {
 }
 
 pub mod forward {
-    pub use ottla_api::forward::{Forwarded, client_connection, forward, forward_part, may_retry};
+    pub use ottla_api::forward::{ForwardOutcome as Forwarded, client_connection, forward, forward_part, may_retry};
     pub use ottla_broker::Forwarding;
 }
 
@@ -454,11 +459,11 @@ pub mod loggers {
 }
 
 pub mod offset_commits {
-    pub use ottla_api::offset_commits::{CheckedOffsets, RefusedOffsets, RequestedOffsets};
+    pub use ottla_api::offset_commits::{CheckedOffsets, RejectedOffsets as RefusedOffsets, RequestedOffsets};
 }
 
 pub mod offset_lookups {
-    pub use ottla_broker::offset_lookups::{Located, Lookup, is_known, locate};
+    pub use ottla_broker::offset_lookups::{Lookup, TimestampLookupResult as Located, is_known, locate};
 
     pub mod special {
         pub use ottla_broker::offset_lookups::special::{
@@ -468,7 +473,7 @@ pub mod offset_lookups {
 }
 
 pub mod operations {
-    pub use ottla_api::operations::NOT_ASKED;
+    pub use ottla_api::operations::OPERATIONS_OMITTED as NOT_ASKED;
 }
 
 pub mod principal {
@@ -480,7 +485,9 @@ pub mod producer_ids {
 }
 
 pub mod quotas {
-    pub use ottla_broker::quotas::{Account, Measured, Quotas, Reading, Resource, Windows};
+    pub use ottla_broker::quotas::{
+        BoundedMeter as Measured, QuotaAccount as Account, Quotas, Reading, Resource, Windows,
+    };
 }
 
 pub mod redirects {
@@ -502,7 +509,7 @@ pub mod share {
 }
 
 pub mod stats {
-    pub use ottla_api::stats::{ApiReading, ApiStats};
+    pub use ottla_api::stats::{ApiStats, ApiStatsSnapshot as ApiReading};
     pub use ottla_broker::logins::FailedLogins;
 }
 
@@ -523,11 +530,13 @@ pub mod table {
 }
 
 pub mod telemetry {
-    pub use ottla_broker::telemetry::{Client, Granted, Presence, Push, Telemetry, TelemetryCounters};
+    pub use ottla_broker::telemetry::{
+        Client, ClientInstanceGuard as Presence, GrantedSubscription as Granted, Push, Telemetry, TelemetryCounters,
+    };
 }
 
 pub mod throttling {
-    pub use ottla_api::throttling::{Mutations, RequestTime, ThrottledUntil, timed};
+    pub use ottla_api::throttling::{MutationThrottle as Mutations, RequestTime, ThrottledUntil, timed};
 }
 
 pub mod topic_pages {
@@ -539,7 +548,7 @@ pub mod topic_views {
 }
 
 pub mod topics_in_creation {
-    pub use ottla_broker::topics_in_creation::{CreationGuard, TopicsInCreation};
+    pub use ottla_broker::topics_in_creation::{CreationGuard, InflightTopicCreations as TopicsInCreation};
 }
 
 pub mod transactions {
@@ -547,10 +556,12 @@ pub mod transactions {
     #[allow(deprecated)]
     pub use ottla_broker::legacy::TransactionConnections;
     pub use ottla_broker::transactions::{
-        MembershipQuery as MembershipQuestion, TransactionClient, TransactionManager, partitions_of, push_partition,
+        TransactionClient, TransactionManager, TxnPartitionsQuery as MembershipQuestion, partitions_of, push_partition,
     };
 }
 
 pub mod translate {
-    pub use ottla_api::translate::{address, broker_ids, message, our_broker_ids, sort_as_kafka, text, topic_name};
+    pub use ottla_api::translate::{
+        address, broker_ids, from_wire_broker_ids as our_broker_ids, message, sort_as_kafka, text, topic_name,
+    };
 }

@@ -9,18 +9,19 @@ pub use ottla_coordinator::{
 pub mod group {
     pub use ottla_coordinator::group::{
         BeginShareDeletion, CommitOffsets, CommitPartition, CommitTopic, ConsumerGroupDescription,
-        ConsumerGroupHeartbeat, ConsumerMemberDescription, DeleteGroup, DeleteOffsets, DeleteTopicOffsets,
-        DescribeConsumerGroup, DescribeGroup, DescribeShareGroup, DescribeStreamsGroup, DescribedMember,
-        EndpointPartitions, FetchOffsets, FetchedOffset, FetchedTopic, GroupDescription, GroupHeartbeat, GroupId,
-        GroupRebalance, GroupRequest, GroupResponse as GroupAnswer, GroupShard, GroupStanding, GroupState,
-        GroupSummary, GroupTimer, GroupType, InstanceId, JoinGroup, JoinRefused, Joined, JoinedMember, LeaveGroup,
-        Leaving, Left, ListGroups, ListSharedPartitions, ListedGroup, MemberAlive, MemberId, MemberLabel,
-        MemberStillConnected, OffsetPace, PacedOffset, PartitionSet, PartitionsByTopic, Protocol, ReadGroupStandings,
-        RebalanceTrigger, SetShareOffsets, ShareDeletion, ShareGroupDescription, ShareGroupHeartbeat,
-        ShareInitialization, ShareMemberAlive, ShareMemberDescription, SharedPartition, SharedPartitionsChanged,
-        SoftGroup, StreamsGroupDescription, StreamsGroupHeartbeat, StreamsMemberAlive, StreamsMemberDescription,
-        StreamsStatus, SummarizeGroups, SyncGroup, Synced, TaskId, Tasks, TopicAccess, TopicOffsetsDeleted,
-        TopicOutcome, task_lists, tasks_of,
+        ConsumerGroupHeartbeat, ConsumerHeartbeatReply as MemberAlive, ConsumerMemberDescription, DeleteGroup,
+        DeleteOffsets, DeleteTopicOffsets, DescribeConsumerGroup, DescribeGroup, DescribeShareGroup,
+        DescribeStreamsGroup, DescribedMember, EndpointPartitions, FetchOffsets, FetchedOffset, FetchedTopic,
+        GroupDescription, GroupHeartbeat, GroupId, GroupRebalance, GroupRequest, GroupResponse as GroupAnswer,
+        GroupShard, GroupSoftState as SoftGroup, GroupState, GroupStatusSnapshot as GroupStanding, GroupSummary,
+        GroupTimer, GroupType, InstanceId, JoinGroup, JoinRejected as JoinRefused, Joined, JoinedMember, LeaveGroup,
+        Leaving, Left, ListGroups, ListSharedPartitions, ListedGroup, MemberId, MemberLabel, MemberStillConnected,
+        OffsetRate as OffsetPace, OffsetWithRate as PacedOffset, PartitionSet, PartitionsByTopic, Protocol,
+        ReadGroupStandings, RebalanceTrigger, SetShareOffsets, ShareDeletion, ShareGroupDescription,
+        ShareGroupHeartbeat, ShareHeartbeatReply as ShareMemberAlive, ShareInitialization, ShareMemberDescription,
+        SharedPartition, SharedPartitionsChanged, StreamsGroupDescription, StreamsGroupHeartbeat,
+        StreamsHeartbeatReply as StreamsMemberAlive, StreamsMemberDescription, StreamsStatus, SummarizeGroups,
+        SyncGroup, Synced, TaskId, Tasks, TopicAccess, TopicOffsetsDeleted, TopicOutcome, task_lists, tasks_of,
     };
 
     pub mod record {
@@ -59,7 +60,9 @@ pub mod registry {
 }
 
 pub mod runtime {
-    pub use ottla_coordinator::runtime::{CoordinatorOptions, HostedShard, Images, MAILBOX_REQUESTS_MAX};
+    pub use ottla_coordinator::runtime::{
+        CoordinatorOptions, HostedShard, ImageSupplier as Images, MAILBOX_REQUESTS_MAX,
+    };
 }
 
 pub mod shard {

@@ -1,13 +1,15 @@
 //! The frozen list of the paths below `ottla::partitions`.
 
 pub use ottla_partitions::{
-    Acks, ActiveProducer, AppendRefused, ChangeWatch as NewsWatch, ChangedPartitions as NewsList, Cleaner,
-    DirRegistration, DirRegistration as DirLife, DirectoryMemory, DirectoryReports, DiskWatch, Divergence, Fetch,
-    FetchParams, FetchPosition, FetchTarget, FetchWait, FetchWaits, Fetchers, FollowerError, HostedLog, Isolation,
-    IsrChanges, IsrProposal, LogDir, LogDirs, LogOffsets, LostDir, Moves, OffsetReader, Origin, Partition,
-    PartitionEvent, PartitionFetch, Partitions, Produced, Read, ReadRequest, Reads, Reconciler, ReplicationContext,
-    ReservedReads, RetentionSweep, RewriteTurn, StorageUpkeep, StorageUpkeep as Arranger, TierFigures, TopicKeys,
-    TrafficCounts, TrafficPeriod, UploadRange, Verified, brokers_in_rack, is_cordoned, shrink_isrs,
+    Acks, ActiveProducer, AppendRejected as AppendRefused, ChangeWatch as NewsWatch, ChangedPartitions as NewsList,
+    Cleaner, DirRegistration, DirRegistration as DirLife, DirectoryMemory, DirectoryReports, DiskMonitor as DiskWatch,
+    Divergence, Fetch, FetchParams, FetchPosition, FetchTarget, FetchWait, FetchWaits, Fetchers, FollowerError,
+    HostedLog, Isolation, IsrChanges, IsrProposal, LogDir, LogDirMover as Moves, LogDirs, LogOffsets,
+    OfflineLogDir as LostDir, OffsetReader, Origin, Partition, PartitionEvent, PartitionFetch,
+    PartitionTierStats as TierFigures, Partitions, ProducedBatch as Produced, Read, ReadRequest, Reads, Reconciler,
+    ReplicationContext, ReservedReads, RetentionSweep, RewriteOutcome as RewriteTurn,
+    StorageMaintenanceTask as StorageUpkeep, StorageMaintenanceTask as Arranger, TopicKeys, TrafficCounts,
+    TrafficPeriod, TxnVerificationState as Verified, UploadRange, brokers_in_rack, is_cordoned, shrink_isrs,
 };
 
 pub mod private_fields {
@@ -16,8 +18,8 @@ pub mod private_fields {
 
 pub mod share {
     pub use ottla_partitions::share::{
-        AcknowledgeType, Acknowledgement, AcquireRequest, Acquired, AcquiredRange, ChangeId, DeadLetters,
-        DeliveryBatch, DeliveryChanges, DeliveryFigures, DeliveryLimits, DeliveryState, GiveUpReason, LogBatch,
-        NextRead, SharePartition, Spans,
+        AcknowledgeType, Acknowledgement, AcquireRequest, Acquired, AcquiredRange, ChangeId,
+        DeadLetterRange as DeadLetters, DeliveryBatch, DeliveryChanges, DeliveryLimits, DeliveryState, LogBatch,
+        NextRead, ShareDiscardReason as GiveUpReason, SharePartition, SharePartitionMetrics as DeliveryFigures, Spans,
     };
 }

@@ -1,10 +1,11 @@
 //! The frozen list of the paths below `ottla::records`.
 
 pub use ottla_records::{
-    BatchBuilder, BatchError, BatchHeader, BatchIter, Checked, Codec, CommittedBatches, Compression, EndMarker,
-    Erasure, Erasures, HEADER_BYTES, Header, MAGIC, NO_SEQUENCE, NO_TIMESTAMP, ProduceRefused, ProduceRules, Record,
-    RecordChoice, RemovedRecords, Timestamps, TransactionMarker, batches, check_produced, conform, crc_matches,
-    decompress, find_disorder, find_timestamp, key_hash, max_timestamp_record, records, stamp, visit_bounded,
+    BatchBuilder, BatchError, BatchHeader, BatchIter, BatchRecordSelection as RecordChoice, Checked, Codec,
+    CommittedBatches, Compression, EndMarker, Erasure, Erasures, HEADER_BYTES, Header, MAGIC, NO_SEQUENCE,
+    NO_TIMESTAMP, ProduceRejected as ProduceRefused, ProduceRules, Record, RemovedRecords, Timestamps,
+    TransactionMarker, batches, check_produced, crc_matches, decompress, find_out_of_order as find_disorder,
+    find_timestamp, key_hash, max_timestamp_record, normalize_batch as conform, records, stamp, visit_bounded,
     visit_records,
 };
 
@@ -20,7 +21,7 @@ pub mod batch {
 }
 
 pub mod checksum {
-    pub use ottla_records::checksum::{continued_over_batch, joined, of};
+    pub use ottla_records::checksum::{extend_over_batch as continued_over_batch, joined, of};
 }
 
 pub mod clean {
@@ -43,7 +44,9 @@ pub mod old_formats {
 }
 
 pub mod record {
-    pub use ottla_records::record::{Header, Record, find_disorder, find_timestamp, max_timestamp_record, records};
+    pub use ottla_records::record::{
+        Header, Record, find_out_of_order as find_disorder, find_timestamp, max_timestamp_record, records,
+    };
 }
 
 pub mod restored {
@@ -52,6 +55,7 @@ pub mod restored {
 
 pub mod validate {
     pub use ottla_records::validate::{
-        Checked, Compression, ProduceRefused, ProduceRules, RECORD_ERRORS_MAX, check_produced, conform,
+        Checked, Compression, ProduceRejected as ProduceRefused, ProduceRules, RECORD_ERRORS_MAX, check_produced,
+        normalize_batch as conform,
     };
 }

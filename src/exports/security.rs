@@ -4,15 +4,15 @@ pub use ottla_security::Secret;
 
 pub mod acl {
     pub use ottla_security::acl::{
-        Acl, AclFilter, AclRule, CLUSTER_NAME, EVERYBODY, NameMatch, Operation, PatternType, Permission, Requirement,
-        ResourcePattern, ResourceType, WILDCARD, covers, is_host, java_address,
+        Acl, AclFilter, AclRequirement as Requirement, AclRule, CLUSTER_NAME, EVERYBODY, NameMatch, Operation,
+        PatternType, Permission, ResourcePattern, ResourceType, WILDCARD, covers, is_host, java_address,
     };
 }
 
 pub mod bearer {
     pub use ottla_security::bearer::{
-        ACKNOWLEDGED, BearerServer, BearerStep, TokenHolder, TokenRefusal, TokenRules, code_challenge, expiry_ms,
-        message, unsigned_message, unsigned_token,
+        BearerServer, BearerStep, ERROR_ACK as ACKNOWLEDGED, TokenIdentity as TokenHolder, TokenRefusal, TokenRules,
+        code_challenge, expiry_ms, message, unsigned_message, unsigned_token,
     };
 }
 
@@ -26,12 +26,13 @@ pub mod groups_claim {
 
 pub mod identity_provider {
     pub use ottla_security::identity_provider::{
-        ClientProof, HeldToken, TOKEN_URL, TokenEndpoint, TokenOrigin, TokenSource, form_encoded,
+        CachedToken as HeldToken, OAuthClientAuth as ClientProof, TOKEN_URL, TokenEndpoint, TokenOrigin, TokenSource,
+        form_encoded,
     };
 }
 
 pub mod jaas {
-    pub use ottla_security::jaas::{JaasError, LoginEntry, LoginFile, LoginModule, entry, file};
+    pub use ottla_security::jaas::{JaasError, JaasFile as LoginFile, LoginEntry, LoginModule, entry, file};
 }
 
 pub mod listeners {
@@ -42,7 +43,8 @@ pub mod listeners {
 
 pub mod roles {
     pub use ottla_security::roles::{
-        GROUP, MEMBERS, REDPANDA_ROLE, ROLE, RoleMembership, USER, check_acl, check_role_name, is_collective, role_of,
+        GROUP, MEMBERS, REDPANDA_ROLE, ROLE, RoleMembership, USER, check_acl, check_role_name,
+        is_shared_principal as is_collective, role_of,
     };
 }
 
@@ -59,8 +61,8 @@ pub mod scram {
 
 pub mod tls {
     pub use ottla_security::tls::{
-        AllowedChanges, ClientCertificates, EncryptedConnection, HANDSHAKE, TlsClient, TlsEnd, TlsMaterial, TlsServer,
-        built_in, fingerprint,
+        AllowedCertChanges as AllowedChanges, EncryptedConnection, HANDSHAKE, ReloadableTls as TlsEnd,
+        SslClientAuth as ClientCertificates, TlsClient, TlsMaterial, TlsServer, built_in, fingerprint,
     };
 }
 

@@ -9,13 +9,18 @@ pub mod append_origin {
 }
 
 pub mod backups {
-    pub use ottla_storage::backups::{MANIFEST, Manifest, close_and_sync, link_or_copy, own_copies, prepare};
+    pub use ottla_storage::backups::{
+        MANIFEST, Manifest, link_or_copy, own_copies, prepare, restrict_and_sync as close_and_sync,
+    };
     #[allow(deprecated)]
     pub use ottla_storage::legacy::sync_tree;
 }
 
 pub mod compaction {
-    pub use ottla_storage::compaction::{Dirt, DirtRules, LastOfProducer, Pass, PassStart, Rewrite, dirt};
+    pub use ottla_storage::compaction::{
+        CleanableRange as Dirt, CleanableRules as DirtRules, CleanerPass as Pass, CleanerPassInput as PassStart,
+        ProducerLastRecord as LastOfProducer, Rewrite, dirt,
+    };
 }
 
 pub mod dirs {
@@ -27,9 +32,9 @@ pub mod dirs {
 
 pub mod engine {
     pub use ottla_storage::engine::{
-        Arrangement, Batch, Engine, EngineOptions, Frozen, FrozenStore, Lifetime, Lifetimes,
-        MaintenanceRules as UpkeepRules, MemoryDisk, Op, Row, SmallStore, StorageFailure, StorageFigures,
-        VALUE_FILE_BYTES_MAX, Write, examine_values,
+        Arrangement, Batch, Engine, EngineOptions, Lifetime, Lifetimes, MaintenanceRules as UpkeepRules, MemoryDisk,
+        Op, ReadOnlyEngine as Frozen, ReadOnlyMetaStore as FrozenStore, Row, SmallStore, StorageFailure,
+        StorageStats as StorageFigures, VALUE_FILE_BYTES_MAX, Write, check_value_files as examine_values,
     };
 }
 
@@ -50,7 +55,7 @@ pub mod idle_memory {
 }
 
 pub mod key_offsets {
-    pub use ottla_storage::key_offsets::KeyOffsets;
+    pub use ottla_storage::key_offsets::OffsetMap as KeyOffsets;
 }
 
 pub mod keys {
@@ -62,8 +67,9 @@ pub mod keys {
 
 pub mod log {
     pub use ottla_storage::log::{
-        Appended, Batches, ColdRead, Copied, CopyRead, CopyStep, Extent, FollowerBatches, FollowerRefused, FoundRecord,
-        Incoming, LogHome, PartitionLog, PreparedTruncation, ReadFailure, TimestampLookup, TruncationPlan, next_step,
+        Appended, Batches, ColdRead, Copied, CopyRead, CopyStep, Extent, FollowerAppendError as FollowerRefused,
+        FollowerBatches, FoundRecord, Incoming, LogDirContext as LogHome, PartitionLog, PreparedTruncation,
+        ReadFailure, TimestampLookup, TruncationPlan, next_step,
     };
 
     pub mod chunking {
@@ -85,7 +91,8 @@ pub mod meta_store {
 
 pub mod producers {
     pub use ottla_storage::producers::{
-        BATCHES_KEPT, Producer, Producers, Sequence, SnapshotProducer, TransactionMarker,
+        BATCHES_RETAINED as BATCHES_KEPT, Producer, Producers, SequenceCheck as Sequence, SnapshotProducer,
+        TransactionMarker,
     };
 }
 
@@ -98,7 +105,7 @@ pub mod retention {
 }
 
 pub mod rewrite_progress {
-    pub use ottla_storage::rewrite_progress::{RewriteGoal, RewritePass, RewriteProgress};
+    pub use ottla_storage::rewrite_progress::{RewritePass, RewriteProgress, RewriteTarget as RewriteGoal};
 }
 
 pub mod state {
@@ -110,5 +117,5 @@ pub mod survey {
 }
 
 pub mod tail {
-    pub use ottla_storage::tail::{Tail, TailCache};
+    pub use ottla_storage::tail::{TailCache, TailLookup as Tail};
 }

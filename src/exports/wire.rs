@@ -4,16 +4,18 @@ pub use ottla_wire::{Malformed, PRIVATE_API};
 
 pub mod bridge {
     pub use ottla_wire::bridge::{
-        ACK_WHEN_COMMITTED, ACQUISITION_LOCK_TIMEOUT, Aside, CLUSTER_ID, DELIVERY_COMPLETE_COUNT, ENABLE_2PC,
-        IS_CORDONED, IS_RENEW_ACK, KEEP_PREPARED_TXN, LAG, NODE_ID, ONGOING_PRODUCER_EPOCH, ONGOING_PRODUCER_ID,
-        SHARE_ACQUIRE_MODE, TOPIC_ID, TRANSACTION_VERSION, carried_bool, carried_i8, carried_i16, carried_i32,
-        carried_i64, carried_id, carried_text, carry_bool, carry_i8, carry_i16, carry_i32, carry_i64, carry_id,
-        cordoned_dirs, put_cordoned_dirs, request, reshape, response, via,
+        ACK_WHEN_COMMITTED, ACQUISITION_LOCK_TIMEOUT, CLUSTER_ID, DELIVERY_COMPLETE_COUNT, ENABLE_2PC, IS_CORDONED,
+        IS_RENEW_ACK, KEEP_PREPARED_TXN, LAG, NODE_ID, ONGOING_PRODUCER_EPOCH, ONGOING_PRODUCER_ID, SHARE_ACQUIRE_MODE,
+        TOPIC_ID, TRANSACTION_VERSION, UnknownTaggedFields as Aside, carried_bool, carried_i8, carried_i16,
+        carried_i32, carried_i64, carried_id, carried_text, carry_bool, carry_i8, carry_i16, carry_i32, carry_i64,
+        carry_id, convert_body as reshape, cordoned_dirs, put_cordoned_dirs, request, response, via,
     };
 }
 
 pub mod frame {
-    pub use ottla_wire::frame::{FrameBuffer, FrameRefused, SIZE_BYTES, SMALL_FRAME_BYTES, WINDOW_BYTES_MAX};
+    pub use ottla_wire::frame::{
+        FrameBuffer, InvalidFrameSize as FrameRefused, SIZE_BYTES, SMALL_FRAME_BYTES, WINDOW_BYTES_MAX,
+    };
 }
 
 pub mod generate {
@@ -21,11 +23,13 @@ pub mod generate {
 }
 
 pub mod guard {
-    pub use ottla_wire::guard::{ELEMENTS_MAX, STRING_BYTES_MAX, offset_of, walk, walk_answer};
+    pub use ottla_wire::guard::{ELEMENTS_MAX, STRING_BYTES_MAX, offset_of, walk, walk_response as walk_answer};
 }
 
 pub mod header {
-    pub use ottla_wire::header::{RequestHead, api_key, parse, parse_response, put_request, put_response};
+    pub use ottla_wire::header::{
+        WireRequestHeader as RequestHead, api_key, parse, parse_response, put_request, put_response,
+    };
 }
 
 pub mod primitives {
@@ -37,7 +41,7 @@ pub mod refusal {
 }
 
 pub mod reply {
-    pub use ottla_wire::reply::{Body, IntoResponse, NotEncodable, Outgoing, Response, ResponseTo};
+    pub use ottla_wire::reply::{Body, IntoResponse, NotEncodable, Outgoing, Response, ResponseContext as ResponseTo};
 }
 
 pub mod schema {
@@ -47,5 +51,5 @@ pub mod schema {
 }
 
 pub mod text {
-    pub use ottla_wire::text::in_utf8;
+    pub use ottla_wire::text::sanitize_utf8 as in_utf8;
 }

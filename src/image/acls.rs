@@ -165,20 +165,20 @@ pub(super) fn encode(acl: &Acl, out: &mut FieldWriter) {
 }
 
 pub(super) fn decode(body: &mut FieldReader<'_>) -> Result<Acl, MalformedMetadata> {
-    fn coded<T>(body: &mut FieldReader<'_>, from: fn(i8) -> Option<T>) -> Result<T, MalformedMetadata> {
+    fn read_enum<T>(body: &mut FieldReader<'_>, from: fn(i8) -> Option<T>) -> Result<T, MalformedMetadata> {
         i8::try_from(body.u8()?).ok().and_then(from).ok_or(MalformedMetadata("unknown value in an ACL"))
     }
     Ok(Acl {
         pattern: ResourcePattern {
-            resource_type: coded(body, ResourceType::from_code)?,
-            pattern_type: coded(body, PatternType::from_code)?,
+            resource_type: read_enum(body, ResourceType::from_code)?,
+            pattern_type: read_enum(body, PatternType::from_code)?,
             name: body.string()?,
         },
         rule: AclRule {
             principal: body.string()?,
             host: body.string()?,
-            operation: coded(body, Operation::from_code)?,
-            permission: coded(body, Permission::from_code)?,
+            operation: read_enum(body, Operation::from_code)?,
+            permission: read_enum(body, Permission::from_code)?,
         },
     })
 }

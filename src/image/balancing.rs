@@ -96,7 +96,7 @@ impl MoveReason {
 }
 
 /// The reassignments that the controller has started, including any that have just ended.
-pub fn own_moves(image: &ClusterImage) -> Vec<(TopicId, PartitionIndex, MoveReason)> {
+pub fn balancer_moves(image: &ClusterImage) -> Vec<(TopicId, PartitionIndex, MoveReason)> {
     let read = |(key, word): (&String, &String)| {
         let (topic, index) = parse_partition(key)?;
         let reason = MoveReason::ALL.into_iter().find(|reason| reason.word() == word);
@@ -105,13 +105,13 @@ pub fn own_moves(image: &ClusterImage) -> Vec<(TopicId, PartitionIndex, MoveReas
     image.settings.of(ResourceKind::Broker, MOVES).iter().filter_map(read).collect()
 }
 
-/// True if the partition is among [`own_moves`].
-pub fn is_own_move(image: &ClusterImage, topic: TopicId, index: PartitionIndex) -> bool {
+/// True if the partition is among [`balancer_moves`].
+pub fn is_balancer_move(image: &ClusterImage, topic: TopicId, index: PartitionIndex) -> bool {
     value(image, MOVES, &format!("{topic}:{index}")).is_some()
 }
 
-/// The record that adds a partition to [`own_moves`], or removes it.
-pub fn own_move_record(topic: TopicId, index: PartitionIndex, reason: Option<MoveReason>) -> MetadataRecord {
+/// The record that adds a partition to [`balancer_moves`], or removes it.
+pub fn balancer_move_record(topic: TopicId, index: PartitionIndex, reason: Option<MoveReason>) -> MetadataRecord {
     record(MOVES, &format!("{topic}:{index}"), reason.map(|reason| reason.word().to_owned()))
 }
 

@@ -49,12 +49,12 @@ impl ClusterRecord {
     pub fn encode(&self, out: &mut FieldWriter) {
         match self {
             ClusterRecord::Base(record) => record.encode(out),
-            ClusterRecord::TierIndex(record) => put_later(TIER_INDEX, out, |out| record.encode(out)),
-            ClusterRecord::JobArchived { id, keeps_summary } => put_later(JOB_ARCHIVED, out, |out| {
+            ClusterRecord::TierIndex(record) => put_extended(TIER_INDEX, out, |out| record.encode(out)),
+            ClusterRecord::JobArchived { id, keeps_summary } => put_extended(JOB_ARCHIVED, out, |out| {
                 out.u32(*id);
                 out.bool(*keeps_summary);
             }),
-            ClusterRecord::EpochJump { topic, index, epoch } => put_later(EPOCH_JUMP, out, |out| {
+            ClusterRecord::EpochJump { topic, index, epoch } => put_extended(EPOCH_JUMP, out, |out| {
                 out.uuid(*topic);
                 out.i32(*index);
                 out.i32(*epoch);
@@ -80,7 +80,7 @@ impl ClusterRecord {
     }
 }
 
-fn put_later(tag: u8, out: &mut FieldWriter, body: impl FnOnce(&mut FieldWriter)) {
+fn put_extended(tag: u8, out: &mut FieldWriter, body: impl FnOnce(&mut FieldWriter)) {
     out.u8(tag);
     out.u8(0);
     out.body(body);

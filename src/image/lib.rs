@@ -202,7 +202,7 @@ impl ClusterImage {
     /// Encodes the image: its index, then the records that rebuild it from scratch.
     pub fn encode_snapshot(&self) -> Vec<u8> {
         let base = self.records().into_iter().map(ClusterRecord::Base);
-        let records: Vec<ClusterRecord> = base.chain(later_records(self)).collect();
+        let records: Vec<ClusterRecord> = base.chain(extended_records(self)).collect();
         let mut out = FieldWriter::new();
         out.u8(SNAPSHOT_VERSION);
         out.i32(self.index.controller_epoch);
@@ -292,7 +292,7 @@ pub fn replay_records(mut image: ClusterImage, batch: &[ClusterRecord]) -> Resul
 }
 
 /// The records that add to [`ClusterImage::records`] what those cannot express.
-pub fn later_records(image: &ClusterImage) -> impl Iterator<Item = ClusterRecord> {
+pub fn extended_records(image: &ClusterImage) -> impl Iterator<Item = ClusterRecord> {
     image.tier.index_records().map(ClusterRecord::TierIndex)
 }
 

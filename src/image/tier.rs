@@ -19,7 +19,7 @@ use imbl::ordmap::DiffItem;
 pub use entries::{
     MISSING_PACK, Pack, PackId, PackState, RemoteId, RemoteKind, RemoteLog, Run, TierKey, TierOwner, topic_bit,
 };
-pub use index::{FirstRun, IndexRecord, IndexSummary, IndexedSpan, SPANS_CUT, TierIndexes};
+pub use index::{FirstRun, IndexRecord, IndexSummary, IndexedSpan, SPANS_TRUNCATED, TierIndexes};
 use ottla_base::ids::{Offset, PartitionIndex, TopicId, TopicIdPartition};
 use ottla_base::sabotage;
 pub use record::{RUN_BYTES, TierRecord};
@@ -111,11 +111,11 @@ impl TierManifest {
             TierRecord::Key { id, key: Some(key) } => drop(self.keys.insert(*id, *key)),
             TierRecord::Key { id, key: None } => drop(self.keys.remove(id)),
             &TierRecord::Pack { id, state, order: job, topics, bytes } => {
-                self.forget_pack(id)?;
+                self.remove_pack(id)?;
                 self.stored_bytes += u64::from(bytes);
                 self.packs.insert(id, Pack { state, order: job, topics, bytes, live_bytes: 0 });
             }
-            TierRecord::RemovePack { id } => self.forget_pack(*id)?,
+            TierRecord::RemovePack { id } => self.remove_pack(*id)?,
             TierRecord::Open { id, start, opened_ms } => {
                 self.remove(*id);
                 let start = *start;
@@ -146,7 +146,7 @@ impl TierManifest {
         let tiered: Vec<RemoteId> = self.of_topic(RemoteKind::Tiered, topic).map(|(id, _)| id).collect();
         let spans = tiered.into_iter().filter_map(|(_, id)| self.take_span(id));
         if let Some(numbers) = spans.reduce(|all, it| *all.start().min(it.start())..=*all.end().max(it.end())) {
-            self.indexes.note_removal(numbers, topic_bit(topic));
+            self.indexes.record_removal(numbers, topic_bit(topic));
         }
         for kind in [RemoteKind::Tiered, RemoteKind::Copy, RemoteKind::Draft] {
             let ids: Vec<RemoteId> = self.of_topic(kind, topic).map(|(id, _)| id).collect();
@@ -170,7 +170,7 @@ impl TierManifest {
         owner.into_iter().chain(keys).chain(packs).chain(logs)
     }
 
-    fn forget_pack(&mut self, id: PackId) -> Result<(), String> {
+    fn remove_pack(&mut self, id: PackId) -> Result<(), String> {
         match self.packs.remove(&id) {
             Some(pack) if pack.live_bytes > 0 => {
                 return Err(format!("cannot remove tiered storage object {id}: it still holds live records"));
@@ -332,7 +332,7 @@ impl TierManifest {
     /// Removes a span whose runs are still listed in indexes, and marks those indexes.
     fn drop_span(&mut self, id: TopicIdPartition) {
         if let Some(numbers) = self.take_span(id) {
-            self.indexes.note_removal(numbers, topic_bit(id.topic));
+            self.indexes.record_removal(numbers, topic_bit(id.topic));
         }
     }
 

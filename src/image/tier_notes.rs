@@ -19,7 +19,7 @@ pub const RECOVERED_ACCESS: &str = "recovered.access";
 /// The name of a note. Each has a number as its value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum TierNote {
-    /// See [`TierStanding`].
+    /// See [`TierOwnershipState`].
     Recovered,
     Rebuilding,
     Adopted,
@@ -41,7 +41,7 @@ pub enum TierNote {
 
 /// Whether a cluster may change its bucket.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum TierStanding {
+pub enum TierOwnershipState {
     /// The cluster may change the bucket once its claim is stored there.
     Owner,
     /// The cluster's metadata was rewound to this offset. Tiered topics accept no records until it has adopted the
@@ -86,29 +86,29 @@ impl TierNote {
     }
 }
 
-impl TierStanding {
-    pub fn of(image: &ClusterImage) -> TierStanding {
+impl TierOwnershipState {
+    pub fn of(image: &ClusterImage) -> TierOwnershipState {
         if image.tier.owner.other.is_none() {
-            return TierStanding::Owner;
+            return TierOwnershipState::Owner;
         }
-        let recovered = TierNote::Recovered.get(image).map(TierStanding::Recovered);
-        let rebuilding = || TierNote::Rebuilding.get(image).map(|it| TierStanding::Rebuilding(it != 0));
-        let adopted = || TierNote::Adopted.get(image).map(TierStanding::Adopted);
-        recovered.or_else(rebuilding).or_else(adopted).unwrap_or(TierStanding::ReadOnly)
+        let recovered = TierNote::Recovered.get(image).map(TierOwnershipState::Recovered);
+        let rebuilding = || TierNote::Rebuilding.get(image).map(|it| TierOwnershipState::Rebuilding(it != 0));
+        let adopted = || TierNote::Adopted.get(image).map(TierOwnershipState::Adopted);
+        recovered.or_else(rebuilding).or_else(adopted).unwrap_or(TierOwnershipState::ReadOnly)
     }
 
     /// True while the manifest may lack records that the bucket has.
     pub fn awaits_manifest(self) -> bool {
-        matches!(self, TierStanding::Recovered(_) | TierStanding::Rebuilding(_))
+        matches!(self, TierOwnershipState::Recovered(_) | TierOwnershipState::Rebuilding(_))
     }
 
     /// The records that store this state, for the notes that differ from those in `image`.
     pub fn records(self, image: &ClusterImage) -> Vec<MetadataRecord> {
         let set = match self {
-            TierStanding::Recovered(offset) => Some((TierNote::Recovered, offset)),
-            TierStanding::Rebuilding(is_recovered) => Some((TierNote::Rebuilding, is_recovered.into())),
-            TierStanding::Adopted(point_ms) => Some((TierNote::Adopted, point_ms)),
-            TierStanding::Owner | TierStanding::ReadOnly => None,
+            TierOwnershipState::Recovered(offset) => Some((TierNote::Recovered, offset)),
+            TierOwnershipState::Rebuilding(is_recovered) => Some((TierNote::Rebuilding, is_recovered.into())),
+            TierOwnershipState::Adopted(point_ms) => Some((TierNote::Adopted, point_ms)),
+            TierOwnershipState::Owner | TierOwnershipState::ReadOnly => None,
         };
         let all = [TierNote::Recovered, TierNote::Rebuilding, TierNote::Adopted];
         let values = all.map(|note| (note, set.filter(|(of, _)| *of == note).map(|(_, value)| value)));

@@ -45,7 +45,7 @@ pub struct Topics {
     by_name: OrdMap<TopicName, Arc<Topic>>,
     names: OrdMap<TopicId, TopicName>,
     /// Names that contain `.` or `_`, keyed by the form in which they would collide in metrics.
-    lookalikes: OrdMap<TopicName, OrdSet<TopicName>>,
+    colliding_names: OrdMap<TopicName, OrdSet<TopicName>>,
     partitions: usize,
     /// The most recent deletions, oldest first. An entry is proof that the topic's logs may be deleted.
     deletions: Vector<TopicId>,
@@ -107,7 +107,7 @@ impl Topics {
     /// An existing topic whose metric names would collide with those of a topic `name`, because metrics do not
     /// distinguish `.` from `_`.
     pub fn lookalike(&self, name: &str) -> Option<&TopicName> {
-        self.lookalikes.get(lookalike_form(name)?.as_str())?.get_min()
+        self.colliding_names.get(collision_key(name)?.as_str())?.get_min()
     }
 
     pub(super) fn add(&mut self, id: TopicId, name: &str) -> Result<(), String> {
@@ -118,8 +118,8 @@ impl Topics {
         let topic = Arc::new(Topic { id, name: name.clone(), partitions: Vec::new() });
         self.by_name.insert(name.clone(), topic);
         self.names.insert(id, name.clone());
-        if let Some(form) = lookalike_form(&name) {
-            self.lookalikes.entry(form.into()).or_default().insert(name);
+        if let Some(form) = collision_key(&name) {
+            self.colliding_names.entry(form.into()).or_default().insert(name);
         }
         Ok(())
     }
@@ -128,12 +128,12 @@ impl Topics {
     pub(super) fn remove(&mut self, id: TopicId) -> Result<TopicName, String> {
         let topic = self.names.remove(&id).and_then(|name| self.by_name.remove(&name)).ok_or_else(|| unknown(id))?;
         self.partitions -= topic.partitions.len();
-        if let Some(form) = lookalike_form(&topic.name)
-            && let Some(group) = self.lookalikes.get_mut(form.as_str())
+        if let Some(form) = collision_key(&topic.name)
+            && let Some(group) = self.colliding_names.get_mut(form.as_str())
         {
             group.remove(&topic.name);
             if group.is_empty() {
-                self.lookalikes.remove(form.as_str());
+                self.colliding_names.remove(form.as_str());
             }
         }
         self.deletions.push_back(id);
@@ -223,7 +223,7 @@ pub fn deleted_names(topics: &Topics) -> impl Iterator<Item = (TopicId, &str)> {
 }
 
 /// The ids that the name `name` had before the topic `id` got it.
-pub fn earlier_ids(topics: &Topics, name: &str, id: TopicId) -> Vec<TopicId> {
+pub fn previous_ids(topics: &Topics, name: &str, id: TopicId) -> Vec<TopicId> {
     let earlier = deleted_names(topics).take_while(|(deleted, _)| *deleted != id);
     earlier.filter(|(_, old)| *old == name).map(|(id, _)| id).collect()
 }
@@ -233,7 +233,7 @@ fn unknown(id: TopicId) -> String {
 }
 
 /// The form that names with `.` and `_` share in metrics; `None` if the name has neither.
-fn lookalike_form(name: &str) -> Option<String> {
+fn collision_key(name: &str) -> Option<String> {
     name.contains(['.', '_']).then(|| name.replace('.', "_"))
 }
 
@@ -256,7 +256,7 @@ mod tests {
         assert_eq!((topics.len(), topics.partition_count()), (3, 3));
         topics.remove(KafkaUuid(3)).unwrap();
         assert_eq!((topics.len(), topics.partition_count()), (2, 2));
-        assert!(topics.lookalikes.is_empty());
+        assert!(topics.colliding_names.is_empty());
     }
 
     #[test]

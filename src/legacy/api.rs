@@ -16,7 +16,7 @@ use ottla_broker::producer_ids::ProducerIds;
 use ottla_broker::share::{
     ByTopic, HostedSharePartition, ShareGroups, ShareMemberId, SharePartitionProgress, ShareSettings, ShareStateCall,
 };
-use ottla_broker::topics_in_creation::TopicsInCreation;
+use ottla_broker::topics_in_creation::InflightTopicCreations;
 use ottla_coordinator::ShareCoordinator;
 use ottla_coordinator::group::{GroupId, ShareInitialization};
 use ottla_metadata::MutationQuota;
@@ -37,7 +37,7 @@ pub struct ServicesFields {
     pub dead_letter_leaders: BrokerPeers,
     /// Reserves its own blocks from the controller, so its ids never collide with the broker's.
     pub producer_ids: ProducerIds,
-    pub topics_in_creation: TopicsInCreation,
+    pub topics_in_creation: InflightTopicCreations,
     #[cfg_attr(test, allow(dead_code))]
     share_groups: Arc<ShareGroups>,
 }

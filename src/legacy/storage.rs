@@ -23,7 +23,7 @@ impl DataDir {
         self.put_registration(registration).await
     }
 
-    #[deprecated(note = "use `Engine::keep_up_blocking`")]
+    #[deprecated(note = "use `Engine::maintain_blocking`")]
     pub fn arrange(&self, env: &Env, _idle: bool) -> Result<bool, StorageFailure> {
         let bytes_max = self.space().map_or(u64::MAX, |space| space.usable_bytes / 4);
         self.engine().arrange(env, &Arrangement::default(), bytes_max)
@@ -42,9 +42,9 @@ impl DataDir {
 
 impl Engine {
     /// Seals everything now. Returns whether there was anything to seal.
-    #[deprecated(note = "use `keep_up_blocking`")]
+    #[deprecated(note = "use `maintain_blocking`")]
     pub fn arrange(&self, _env: &Env, _rules: &Arrangement, bytes_max: u64) -> Result<bool, StorageFailure> {
-        self.keep_up_blocking(&MaintenanceRules {
+        self.maintain_blocking(&MaintenanceRules {
             room_bytes: bytes_max,
             seals_all: true,
             ..MaintenanceRules::default()

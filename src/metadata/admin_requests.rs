@@ -14,8 +14,8 @@ use parking_lot::Mutex;
 
 use crate::node::{Metadata, NodeRole};
 use crate::quorum::describe::{QuorumReplica, QuorumState};
-use crate::quorum::figures::QuorumFigures;
-use crate::quorum::standing::RaftStanding;
+use crate::quorum::figures::QuorumMetrics;
+use crate::quorum::standing::RaftStatus;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, KafkaUuid, Offset};
 use ottla_peer::{Address, Peer};
@@ -33,7 +33,7 @@ pub struct QuorumRequest {
 
 /// Why a controller did not respond, as a message that starts with its address.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Unreached {
+pub enum ControllerUnreachable {
     /// The controller is down, unreachable or too slow.
     Silent(String),
     /// The controller is running, but TLS, authentication or authorization failed.
@@ -56,7 +56,7 @@ impl QuorumRequest {
     }
 
     /// Queries every known controller. The result is `None` for a controller that is not the leader.
-    pub async fn ask_all(&self, timeout: Duration) -> Vec<Result<Option<QuorumState>, Unreached>> {
+    pub async fn ask_all(&self, timeout: Duration) -> Vec<Result<Option<QuorumState>, ControllerUnreachable>> {
         let mut known: BTreeSet<Address> = self.seeds.iter().cloned().collect();
         known.extend(self.metadata.active_controller().map(|(_, address)| address));
         if let NodeRole::Controller { quorum, .. } = &self.metadata.role {
@@ -66,7 +66,7 @@ impl QuorumRequest {
         join_all(known.into_iter().map(|address| self.query(address, timeout))).await
     }
 
-    async fn query(&self, address: Address, timeout: Duration) -> Result<Option<QuorumState>, Unreached> {
+    async fn query(&self, address: Address, timeout: Duration) -> Result<Option<QuorumState>, ControllerUnreachable> {
         let connect = |address: &Address| self.metadata.connector.peer(address.clone(), "ottla-health");
         let peer = self.peers.lock().entry(address).or_insert_with_key(connect).clone();
         let topic = TopicData::default()
@@ -76,11 +76,11 @@ impl QuorumRequest {
         match peer.call(VERSION, &request, timeout).await.map_err(|failed| failed.to_string()) {
             Ok(response) if response.error_code == ErrorCode::ClusterAuthorizationFailed.code() => {
                 let why = "this node is not authorized by the controller: add this node's principal to super.users";
-                Err(Unreached::Refused(format!("{}: {why}", peer.address())))
+                Err(ControllerUnreachable::Refused(format!("{}: {why}", peer.address())))
             }
             Ok(response) => Ok(state(&response)),
-            Err(why) if ottla_peer::was_rejected(&peer) => Err(Unreached::Refused(why)),
-            Err(why) => Err(Unreached::Silent(why)),
+            Err(why) if ottla_peer::was_rejected(&peer) => Err(ControllerUnreachable::Refused(why)),
+            Err(why) => Err(ControllerUnreachable::Silent(why)),
         }
     }
 }
@@ -96,15 +96,15 @@ impl Metadata {
     }
 
     /// Returns this node's Raft status in the quorum.
-    pub fn standing(&self) -> RaftStanding {
+    pub fn standing(&self) -> RaftStatus {
         match &self.role {
             NodeRole::Controller { quorum, .. } => quorum.standing(),
-            NodeRole::Observer { .. } => RaftStanding { state: "observer", vote: None, log_end: self.applied_end() },
+            NodeRole::Observer { .. } => RaftStatus { state: "observer", vote: None, log_end: self.applied_end() },
         }
     }
 
     /// Returns the counters of what this node has sent and committed since startup.
-    pub fn quorum_figures(&self) -> &QuorumFigures {
+    pub fn quorum_figures(&self) -> &QuorumMetrics {
         &self.published.figures
     }
 

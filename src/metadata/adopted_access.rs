@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_image::fields::FieldWriter;
-use ottla_image::tier_notes::{TierStanding, recovered_access, recovered_access_record};
+use ottla_image::tier_notes::{TierOwnershipState, recovered_access, recovered_access_record};
 use ottla_image::{ClusterImage, MetadataRecord};
 use ottla_security::acl::{Acl, Permission, ResourceType};
 use ottla_security::roles::{MEMBERS, role_of};
@@ -22,9 +22,9 @@ struct AccessEntry {
 
 /// Returns the record that stores the digests of the entries in a recovered `image`. If an adoption has not completed,
 /// its digests are kept and no record is returned.
-pub(crate) fn note_entries(image: &ClusterImage) -> Option<MetadataRecord> {
+pub(crate) fn digests_record(image: &ClusterImage) -> Option<MetadataRecord> {
     let digests = entries(image).into_iter().flat_map(|(identity, entry)| [identity, digest(&entry.creation)]);
-    let is_pending = TierStanding::of(image).awaits_manifest() && recovered_access(image).is_some();
+    let is_pending = TierOwnershipState::of(image).awaits_manifest() && recovered_access(image).is_some();
     (!is_pending).then(|| recovered_access_record(Some(digests.collect())))
 }
 
@@ -144,7 +144,7 @@ mod tests {
     /// The cluster was recovered with `backup`, has `now`, and adopts `newer` along with the topic `new`.
     #[track_caller]
     fn check(backup: &str, now: &str, newer: &str, is_open: bool, expected: &str) {
-        let own = image(now).replay(&[note_entries(&image(backup)).unwrap()]);
+        let own = image(now).replay(&[digests_record(&image(backup)).unwrap()]);
         let after = own.replay(&adopted_access(&own, &image(newer), &["new"], is_open));
         let expected = image(expected);
         assert_eq!((&after.acls, &after.scram_credentials), (&expected.acls, &expected.scram_credentials));
@@ -167,7 +167,7 @@ mod tests {
     #[test]
     fn a_repeated_adoption_does_not_undo_a_deletion() {
         let newer = image("ann=1");
-        let own = image("").replay(&[note_entries(&image("")).unwrap()]);
+        let own = image("").replay(&[digests_record(&image("")).unwrap()]);
         let adopted = own.replay(&adopted_access(&own, &newer, &[], false));
         let deleted = adopted.replay(&Vec::from_iter(entries(&adopted).into_values().map(|entry| entry.removal)));
         assert_ne!(deleted.scram_credentials, adopted.scram_credentials);

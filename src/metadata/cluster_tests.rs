@@ -22,7 +22,7 @@ use ottla_wire::frame::FrameBuffer;
 use ottla_wire::header;
 
 const PORT: u16 = 9093;
-const TIMING: Timing = Timing { heartbeat_ms: 100, election_ms: (500, 1000) };
+const TIMING: QuorumTimeouts = QuorumTimeouts { heartbeat_ms: 100, election_ms: (500, 1000) };
 
 /// Longer than an election takes, with the lease before it.
 const ELECTION: Duration = Duration::from_secs(5);
@@ -58,14 +58,17 @@ impl Cluster {
     fn options(&self, id: i32, store: &Arc<MemoryStore>) -> MetadataOptions {
         let quorum =
             QuorumSettings { voters: self.voters.clone(), formatted: true, timing: TIMING, ..Default::default() };
-        let of = Rules::plain();
+        let of = ControllerRules::plain();
         MetadataOptions {
             node: BrokerId(id),
             directory: KafkaUuid(id as u128 * 10),
             cluster_id: Some(KafkaUuid(77).into()),
             quorum,
             // These brokers listen nowhere, and are there all the same.
-            rules: Rules { controller: ControllerSettings { broker_listener: "NONE".into(), ..of.controller }, ..of },
+            rules: ControllerRules {
+                controller: ControllerSettings { broker_listener: "NONE".into(), ..of.controller },
+                ..of
+            },
             ..options(store)
         }
     }
@@ -489,7 +492,7 @@ impl Cluster {
     async fn start_founded(&self, options: MetadataOptions, store: &Arc<MemoryStore>) -> Node {
         if options.node == BrokerId(1) && store.get(b"i").unwrap().is_none() {
             let first = BTreeMap::from([(voter(1), member(1))]);
-            write_first_voters(&**store, &first).unwrap();
+            write_initial_voters(&**store, &first).unwrap();
         }
         self.try_start(options, store).await.unwrap()
     }

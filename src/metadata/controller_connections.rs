@@ -5,7 +5,7 @@ use parking_lot::Mutex;
 use ottla_peer::{Address, Connector, Peer};
 
 /// The first byte of a private API request or response that is not a quorum message.
-pub const MESSAGE_MARK: u8 = b'B';
+pub const MESSAGE_TAG: u8 = b'B';
 
 /// A connection to the active controller, kept as long as the controller is the same.
 #[derive(Default)]

@@ -46,7 +46,7 @@ mod tests;
 pub mod tier_retention;
 mod voters;
 
-pub use admin_requests::{QuorumRequest, Unreached};
+pub use admin_requests::{ControllerUnreachable, QuorumRequest};
 pub use adopted_access::adopted_access;
 pub use archived_erasures::{erasure_in_record, erasure_of};
 pub use controller::acls::DeletedAcls;
@@ -55,27 +55,29 @@ pub use controller::balancing::usage::BrokerUsage;
 pub use controller::client_quotas::{QuotaAlteration, duplicate as duplicate_quota_entity};
 pub use controller::credentials::{ScramAlterations, ScramUpsertion};
 pub use controller::directories::DirectoryAssignment;
-pub use controller::elections::Elected;
+pub use controller::elections::PartitionElectionResult;
 pub use controller::features::{FeatureUpdate, UpgradeType};
 pub use controller::heartbeats::HeartbeatReply;
-pub use controller::isr::{AlterPartition, Altered, AlteredPartition};
+pub use controller::isr::{AlterPartition, AlterPartitionResult, AlteredPartition};
 pub use controller::job_archive::archived_up_to;
 pub use controller::jobs::{NewJob, awaited_by, has_bucket};
 pub use controller::manifest::{IndexCommit, ManifestChange, SpanChange};
 pub use controller::mirror_edits::{MirrorEdit, credentials_of};
-pub use controller::mirrors::{MIRROR_EPOCH_LEAD, MirrorChange, MirrorOutcome, SourceTopic, brokers_for_copies};
+pub use controller::mirrors::{MIRROR_EPOCH_LEAD, MirrorChange, MirrorOutcome, SourceTopic, mirror_factor_max};
 pub use controller::partition_change::Election;
-pub use controller::partitions::{Growth, MutationQuota};
+pub use controller::partitions::{MutationQuota, NewPartitionsSpec};
 pub use controller::reassignments::{Reassignment, is_under_way};
-pub use controller::registrations::{Registration, incarnation_under, lock_of};
-pub use controller::rules::{ControllerSettings, FeatureRanges, Rules, SettingsCheck, TokenLifetimes, TopicDefaults};
+pub use controller::registrations::{Registration, incarnation_for_lock, lock_of};
+pub use controller::rules::{
+    ControllerRules, ControllerSettings, FeatureRanges, SettingsCheck, TokenLifetimes, TopicDefaults,
+};
 pub use controller::sessions::{Heartbeat, HeartbeatConnection};
 pub use controller::settings::{Alteration, CORDONED_DIRS, SettingAlteration, SettingChange};
 pub use controller::tier::{LogChange, RunRewrite, TierChange, Upload};
 pub use controller::tokens::TokenChange;
 pub use controller::topics::{CreatedTopic, NewTopic};
 pub use mirror_notes::{
-    Failback, MirrorCure, MirrorDefinition, MirrorFailure, MirroredTopic, PartitionStop, ProducerIdSpace, WHOLE_TOPIC,
+    CutoverPoint, Failback, MirrorDefinition, MirrorFailure, MirrorRemedy, MirroredTopic, ProducerIdSpace, WHOLE_TOPIC,
     mirrored_copies, mirrors_without_secrets,
 };
 pub use node::{BrokerProfile, Metadata, MetadataOptions, SNAPSHOT_LOG_BYTES};
@@ -84,7 +86,7 @@ pub use ottla_admin::jobs::JobWork;
 pub use ottla_base::meta_store::{MemoryStore, MetaStore, StoreWrite};
 pub use ottla_image::acls::Acls;
 pub use ottla_image::acls::{memory_of_acls, memory_of_new_acl};
-pub use ottla_image::balancing::{is_own_move, own_moves, removed_incarnation};
+pub use ottla_image::balancing::{balancer_moves, is_balancer_move, removed_incarnation};
 pub use ottla_image::brokers::{Broker, BrokerChange, Brokers, Endpoint, maintenance_broker};
 pub use ottla_image::client_quotas::{
     CONNECTION_CREATION_RATE, CONSUMER_BYTE_RATE, CONTROLLER_MUTATION_RATE, ClientQuotas, PRODUCER_BYTE_RATE,
@@ -99,26 +101,26 @@ pub use ottla_image::record::MetadataRecord;
 pub use ottla_image::restored_producers::{is_restored_producer, with_restored_producers};
 pub use ottla_image::settings::{ResourceKind, SettingMap, Settings, all_settings, memory_of_group, memory_of_groups};
 pub use ottla_image::tokens::{DelegationToken, DelegationTokens};
-pub use ottla_image::topics::{DELETED_MAX, deleted_names, earlier_ids};
+pub use ottla_image::topics::{DELETED_MAX, deleted_names, previous_ids};
 pub use ottla_image::topics::{Topic, TopicChanges, Topics};
 pub use ottla_image::{ActiveController, ClusterImage, ImageIndex, ReplayError};
-pub use ottla_image::{ClusterRecord, fields, jobs, later_records, replay_records};
+pub use ottla_image::{ClusterRecord, extended_records, fields, jobs, replay_records};
 pub use policies::ActivePolicies;
 pub use private_requests::{archive_jobs, change_manifest, edit_mirror};
 pub use quorum::describe::{QuorumReplica, QuorumState};
-pub use quorum::figures::QuorumFigures;
+pub use quorum::figures::QuorumMetrics;
 pub use quorum::rewrite::{write_joining, write_only_voter};
-pub use quorum::settings::{QuorumSettings, StartError, Timing};
-pub use quorum::standing::RaftStanding;
+pub use quorum::settings::{QuorumSettings, QuorumTimeouts, StartError};
+pub use quorum::standing::RaftStatus;
 pub use quorum::stored::{
-    StoredEntry, StoredMetadata, StoredPayload, read_bootstrap, write_bootstrap, write_first_voters,
+    StoredEntry, StoredMetadata, StoredPayload, read_bootstrap, write_bootstrap, write_initial_voters,
 };
 pub use quorum::types::{Member, MemberEndpoint, VoterChange, VoterId};
-pub use recovery::{EPOCH_STRIDE, Recovery, SurvivingCopy, mixes_backups, recover_only_voter};
+pub use recovery::{EPOCH_STRIDE, Recovery, SurvivingReplica, mixes_backups, recover_only_voter};
 pub use remote::protocol_name;
 
 /// The tiered storage manifest and the controller notes related to it.
 pub mod tier {
     pub use ottla_image::tier::*;
-    pub use ottla_image::tier_notes::{TierNote, TierStanding};
+    pub use ottla_image::tier_notes::{TierNote, TierOwnershipState};
 }

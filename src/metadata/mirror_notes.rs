@@ -55,7 +55,7 @@ pub struct MirroredTopic {
     /// Every partition has all the records that the source had at this time. Maintained only for compacted topics.
     pub caught_up_ms: WallMillis,
     /// The cutover point of each partition, once the topic has been cut over.
-    pub stops: Vec<PartitionStop>,
+    pub stops: Vec<CutoverPoint>,
     /// The source's end offsets for the partitions in which it has records beyond the cutover point.
     pub late: BTreeMap<PartitionIndex, Offset>,
 }
@@ -76,7 +76,7 @@ pub struct Failback {
 /// Why mirroring of a partition has failed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct MirrorFailure {
-    pub cure: MirrorCure,
+    pub cure: MirrorRemedy,
     /// The log end offset at the time of the failure.
     pub at: Offset,
     pub why: String,
@@ -84,7 +84,7 @@ pub struct MirrorFailure {
 
 /// What `--recover` does about a failure.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum MirrorCure {
+pub enum MirrorRemedy {
     Retry,
     /// The log is truncated or restarted empty, to continue from the source's position.
     AcceptLoss,
@@ -94,7 +94,7 @@ pub enum MirrorCure {
 
 /// The cutover point of a partition, where mirroring ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct PartitionStop {
+pub struct CutoverPoint {
     pub offset: Offset,
     /// The first epoch in which clients could write.
     pub epoch: LeaderEpoch,

@@ -15,20 +15,20 @@ use crate::controller::balancing;
 use crate::controller::queue::not_controller;
 use crate::controller::registrations::Registration;
 use crate::controller::round_loop::Controller;
-use crate::controller::rules::Rules;
+use crate::controller::rules::ControllerRules;
 use crate::controller::sessions::Sessions;
 use crate::controller::tasks::ControllerTasks;
 use crate::controller::voter_levels;
-use crate::controller_connections::{ControllerConnections, MESSAGE_MARK};
+use crate::controller_connections::{ControllerConnections, MESSAGE_TAG};
 use crate::policies::ActivePolicies;
 use crate::quorum::observer::Observer;
 use crate::quorum::published::Published;
 use crate::quorum::raft_node::RaftNode;
 use crate::quorum::settings::{QuorumSettings, StartError};
 use crate::quorum::start::QuorumOptions;
-use crate::quorum::stored::{read_bootstrap, read_first_voters};
+use crate::quorum::stored::{read_bootstrap, read_initial_voters};
 use crate::quorum::types::VoterId;
-use ottla_base::env::{BoxFuture, Env, spawn_vital};
+use ottla_base::env::{BoxFuture, Env, spawn_critical};
 use ottla_base::error::ApiError;
 use ottla_base::ids::{BrokerId, ClusterId, KafkaUuid};
 use ottla_base::meta_store::MetaStore;
@@ -72,7 +72,7 @@ pub struct MetadataOptions {
     pub bootstrap_features: Vec<(String, i16)>,
     /// The cluster-wide broker settings that a new cluster stores.
     pub bootstrap_settings: SettingMap,
-    pub rules: Rules,
+    pub rules: ControllerRules,
     /// How this node connects to controllers.
     pub security: OutgoingSecurity,
     /// The log is replaced by a snapshot when it is larger than both this value and the last snapshot. It is
@@ -162,7 +162,7 @@ impl Metadata {
     ) -> Result<Metadata, StartError> {
         let MetadataOptions { node, directory, snapshot_log_bytes, .. } = options;
         let store = options.store.clone();
-        let read = move || Ok::<_, std::io::Error>((read_bootstrap(&*store)?, read_first_voters(&*store)?));
+        let read = move || Ok::<_, std::io::Error>((read_bootstrap(&*store)?, read_initial_voters(&*store)?));
         let (formatted, first_voters) = env.blocking(read).await?;
         let quorum_options = QuorumOptions {
             store: options.store,
@@ -214,10 +214,10 @@ impl Metadata {
             quorum.shutdown().await;
             return Err(StartError::Quorum(why));
         }
-        spawn_vital(env, "controller timers", tasks.clone().run_periodic_tasks());
-        spawn_vital(env, "balancer", balancing::task::run(tasks.clone()));
-        spawn_vital(env, "broker probes", tasks.clone().probe_suspect_brokers());
-        spawn_vital(env, "voter levels", voter_levels::poll(tasks.clone(), quorum.clone()));
+        spawn_critical(env, "controller timers", tasks.clone().run_periodic_tasks());
+        spawn_critical(env, "balancer", balancing::task::run(tasks.clone()));
+        spawn_critical(env, "broker probes", tasks.clone().probe_suspect_brokers());
+        spawn_critical(env, "voter levels", voter_levels::poll(tasks.clone(), quorum.clone()));
         let role = NodeRole::Controller { quorum, tasks, listener };
         let env = env.clone();
         let connections = Arc::default();
@@ -285,7 +285,7 @@ impl Metadata {
     /// a controller.
     pub async fn peer_message(&self, body: Bytes) -> Result<Bytes, ApiError> {
         match &self.role {
-            _ if body.first() == Some(&MESSAGE_MARK) => Ok(self.handle_private_request(&body).await),
+            _ if body.first() == Some(&MESSAGE_TAG) => Ok(self.handle_private_request(&body).await),
             NodeRole::Controller { quorum, .. } => Ok(quorum.respond(body).await),
             NodeRole::Observer { .. } => Err(not_controller()),
         }

@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 
 use ottla_base::error::{ApiError, ErrorCode};
-use ottla_config::topic_policies::{TOPIC_POLICIES, TopicOutline, TopicPolicies};
+use ottla_config::topic_policies::{TOPIC_POLICIES, TopicPolicies, TopicPolicyInput};
 use ottla_config::{Config, Sources};
 use ottla_image::ClusterImage;
 use ottla_image::settings::{ResourceKind, SettingMap};
@@ -67,14 +67,14 @@ impl PolicyCache {
 
 impl ActivePolicies {
     /// False if no change to this topic can be rejected.
-    pub fn governs(&self, topic: &str) -> bool {
+    pub fn applies_to(&self, topic: &str) -> bool {
         let is_unmatched = self.policies.as_ref().is_ok_and(|policies| policies.matching(topic).is_empty());
         !is_unmatched && !self.config.is_own_topic(topic)
     }
 
     /// Rejects deleting a protected topic, or records from it. The schema registry's topic can be protected too.
     pub fn check_deletion(&self, topic: &str) -> Result<(), ApiError> {
-        let Some(policy) = self.parsed()?.protecting(topic) else { return Ok(()) };
+        let Some(policy) = self.parsed()?.protecting_policy(topic) else { return Ok(()) };
         Err(policy_violation(&format!(
             "Topic {topic} has deletion protection from policy {}. To delete the topic or its records, first exclude \
              it from that policy.",
@@ -87,10 +87,10 @@ impl ActivePolicies {
     pub(crate) fn check_change(
         &self,
         topic: &str,
-        before: Option<TopicOutline>,
-        after: TopicOutline,
+        before: Option<TopicPolicyInput>,
+        after: TopicPolicyInput,
     ) -> Result<(), ApiError> {
-        if !self.governs(topic) {
+        if !self.applies_to(topic) {
             return Ok(());
         }
         let before = before.map(|outline| outline.with_defaults(&self.config));
@@ -108,11 +108,11 @@ impl ActivePolicies {
 
 /// `POLICY_VIOLATION` with a message of bounded length.
 pub(crate) fn policy_violation(message: &str) -> ApiError {
-    ApiError::new(ErrorCode::PolicyViolation, shortened(message))
+    ApiError::new(ErrorCode::PolicyViolation, truncate_message(message))
 }
 
 /// Returns the message, truncated if it is too long for a response.
-pub(crate) fn shortened(message: &str) -> String {
+pub(crate) fn truncate_message(message: &str) -> String {
     match message.char_indices().nth(MESSAGE_CHARS_MAX) {
         Some((end, _)) => format!("{}...", &message[..end]),
         None => message.to_owned(),

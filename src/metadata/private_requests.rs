@@ -1,7 +1,7 @@
 //! Requests from a broker to the active controller that Kafka has no API for: those for balancing, mirrors, jobs,
 //! tiered storage and faulty disks. Each is either an in-process call or a message of the private API.
 //!
-//! A request and its response each consist of [`MESSAGE_MARK`] followed by JSON. A controller on an older release reads
+//! A request and its response each consist of [`MESSAGE_TAG`] followed by JSON. A controller on an older release reads
 //! the mark as an unknown version of the quorum's messages, and rejects the request.
 
 use std::time::Duration;
@@ -20,7 +20,7 @@ use crate::controller::mirrors::{ChangeMirror, MirrorChange, MirrorOutcome};
 use crate::controller::queue::not_controller;
 use crate::controller::resignations::Resign;
 use crate::controller::tier::{ChangeTier, TierChange};
-use crate::controller_connections::MESSAGE_MARK;
+use crate::controller_connections::MESSAGE_TAG;
 use crate::gate::features::{BALANCING, ERASURE, GatedFeature, MIRRORING, TIERING};
 use crate::local_gate::{check_features, is_controller_ungated};
 use crate::node::{Metadata, NodeRole};
@@ -37,11 +37,17 @@ const RESIGN_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Serialize, Deserialize)]
 enum PrivateRequest {
-    Usage { broker: i32, usage: BrokerUsage },
+    Usage {
+        broker: i32,
+        usage: BrokerUsage,
+    },
     /// Controllers of earlier versions expect this tag.
     #[serde(rename = "Inquiry")]
     Balancing(BalancingRequest),
-    Mirror { name: String, change: MirrorChange },
+    Mirror {
+        name: String,
+        change: MirrorChange,
+    },
     Order(JobRequest),
     Tier(TierChange),
     Resign(Resign),
@@ -89,42 +95,42 @@ impl Metadata {
 
     /// Reports this broker's disk usage to the active controller.
     pub async fn report_usage(&self, usage: BrokerUsage) -> Result<(), ApiError> {
-        self.send_privately(PrivateRequest::Usage { broker: self.registration.id.0, usage }).await.map(drop)
+        self.send_private_request(PrivateRequest::Usage { broker: self.registration.id.0, usage }).await.map(drop)
     }
 
     /// Returns the active controller's balancing plan and its progress.
     pub async fn balancing(&self, request: BalancingRequest) -> Result<BalancingReport, ApiError> {
         let gated = check_features(self, [&BALANCING]).err();
-        match self.send_privately(PrivateRequest::Balancing(request)).await {
+        match self.send_private_request(PrivateRequest::Balancing(request)).await {
             Ok(PrivateResponse::Report(report)) => {
                 let waiting = gated.filter(|_| report.partitions_left > 0);
                 let waiting = waiting.map(|why| why.message.trim_end_matches('.').to_owned());
                 Ok(BalancingReport { is_gated: waiting.is_some(), resting: waiting.or(report.resting), ..*report })
             }
-            Ok(_) => Err(other_release()),
+            Ok(_) => Err(unsupported_version()),
             Err(why) => Err(gated.filter(|_| why.code == ErrorCode::UnsupportedVersion).unwrap_or(why)),
         }
     }
 
     /// Changes a mirror. Returns once this broker's image has the change.
     pub async fn change_mirror(&self, name: &str, change: MirrorChange) -> Result<MirrorOutcome, ApiError> {
-        let response = self.send_privately(PrivateRequest::Mirror { name: name.to_owned(), change }).await?;
-        let PrivateResponse::Mirror(outcome, end) = response else { return Err(other_release()) };
-        self.receive_until(end).await.map(|()| outcome)
+        let response = self.send_private_request(PrivateRequest::Mirror { name: name.to_owned(), change }).await?;
+        let PrivateResponse::Mirror(outcome, end) = response else { return Err(unsupported_version()) };
+        self.await_offset(end).await.map(|()| outcome)
     }
 
     /// Changes the tiered storage manifest, and returns whether each part of the change was accepted. Returns once this
     /// broker's image has the change.
     pub async fn change_tier(&self, change: TierChange) -> Result<Vec<bool>, ApiError> {
-        let response = self.send_privately(PrivateRequest::Tier(change)).await?;
-        let PrivateResponse::Tier(taken, end) = response else { return Err(other_release()) };
-        self.receive_until(end).await.map(|()| taken)
+        let response = self.send_private_request(PrivateRequest::Tier(change)).await?;
+        let PrivateResponse::Tier(taken, end) = response else { return Err(unsupported_version()) };
+        self.await_offset(end).await.map(|()| taken)
     }
 
     pub(crate) async fn resign(&self, request: Resign) -> Result<(Vec<bool>, Offset), ApiError> {
-        match self.send_privately(PrivateRequest::Resign(request)).await? {
+        match self.send_private_request(PrivateRequest::Resign(request)).await? {
             PrivateResponse::Resigned(resigned, end) => Ok((resigned, end)),
-            _ => Err(other_release()),
+            _ => Err(unsupported_version()),
         }
     }
 
@@ -144,18 +150,20 @@ impl Metadata {
     }
 
     async fn change_jobs(&self, request: JobRequest) -> Result<u32, ApiError> {
-        let response = self.send_privately(PrivateRequest::Order(request)).await?;
-        let PrivateResponse::Order(id, end) = response else { return Err(other_release()) };
-        self.receive_until(end).await.map(|()| id)
+        let response = self.send_private_request(PrivateRequest::Order(request)).await?;
+        let PrivateResponse::Order(id, end) = response else { return Err(unsupported_version()) };
+        self.await_offset(end).await.map(|()| id)
     }
 
-    async fn change_privately(&self, request: PrivateRequest) -> Result<(), ApiError> {
-        let PrivateResponse::Changed(end) = self.send_privately(request).await? else { return Err(other_release()) };
-        self.receive_until(end).await
+    async fn submit_private_change(&self, request: PrivateRequest) -> Result<(), ApiError> {
+        let PrivateResponse::Changed(end) = self.send_private_request(request).await? else {
+            return Err(unsupported_version());
+        };
+        self.await_offset(end).await
     }
 
     /// Waits until this broker's image reaches `end`.
-    async fn receive_until(&self, end: Offset) -> Result<(), ApiError> {
+    async fn await_offset(&self, end: Offset) -> Result<(), ApiError> {
         let mut images = self.watch();
         match self.env.timeout(TIMEOUT, images.wait_for(|image| image.index.next_offset >= end)).await {
             Some(Ok(_)) => Ok(()),
@@ -166,21 +174,21 @@ impl Metadata {
         }
     }
 
-    /// Handles a private API message that starts with `MESSAGE_MARK`.
+    /// Handles a private API message that starts with `MESSAGE_TAG`.
     pub(crate) fn handle_private_request<'a>(&'a self, body: &'a [u8]) -> BoxFuture<'a, Bytes> {
         Box::pin(async move {
             let response = match decode(body) {
-                Some(request) => self.serve_privately(request).await,
-                None => Err(other_release()),
+                Some(request) => self.serve_private_request(request).await,
+                None => Err(unsupported_version()),
             };
             encode(&response.map_err(|why| (why.code.code(), why.message)))
         })
     }
 
-    fn send_privately(&self, request: PrivateRequest) -> BoxFuture<'_, Result<PrivateResponse, ApiError>> {
+    fn send_private_request(&self, request: PrivateRequest) -> BoxFuture<'_, Result<PrivateResponse, ApiError>> {
         Box::pin(async move {
             if self.is_active() {
-                return self.serve_privately(request).await;
+                return self.serve_private_request(request).await;
             }
             if is_controller_ungated(self) {
                 check_features(self, request.feature())?;
@@ -194,12 +202,12 @@ impl Metadata {
             let peer = connection.to(&self.connector, address, &client_id);
             let response = peer.call_raw(PRIVATE_API, 0, encode(&request), timeout).await;
             let response = response.map_err(|failed| ApiError::new(ErrorCode::RequestTimedOut, failed.to_string()))?;
-            let response: Result<_, (i16, String)> = decode(&response).ok_or_else(other_release)?;
+            let response: Result<_, (i16, String)> = decode(&response).ok_or_else(unsupported_version)?;
             response.map_err(|(code, message)| ApiError::new(ErrorCode::from_code(code), message))
         })
     }
 
-    async fn serve_privately(&self, request: PrivateRequest) -> Result<PrivateResponse, ApiError> {
+    async fn serve_private_request(&self, request: PrivateRequest) -> Result<PrivateResponse, ApiError> {
         let tasks = self.active_tasks()?;
         let env = &self.env;
         match request {
@@ -250,31 +258,31 @@ impl Metadata {
 
 /// Changes the manifest of the tier. Returns once this broker's image has the change.
 pub async fn change_manifest(metadata: &Metadata, change: ManifestChange) -> Result<(), ApiError> {
-    metadata.change_privately(PrivateRequest::Manifest(change)).await
+    metadata.submit_private_change(PrivateRequest::Manifest(change)).await
 }
 
 /// Removes the jobs up to this id, which are in the archive topic, from the image.
 pub async fn archive_jobs(metadata: &Metadata, up_to: u32) -> Result<(), ApiError> {
-    metadata.change_privately(PrivateRequest::ArchiveOrders(up_to)).await
+    metadata.submit_private_change(PrivateRequest::ArchiveOrders(up_to)).await
 }
 
 fn encode(value: &impl Serialize) -> Bytes {
-    [vec![MESSAGE_MARK], serde_json::to_vec(value).unwrap_or_default()].concat().into()
+    [vec![MESSAGE_TAG], serde_json::to_vec(value).unwrap_or_default()].concat().into()
 }
 
 fn decode<T: DeserializeOwned>(body: &[u8]) -> Option<T> {
-    serde_json::from_slice(body.strip_prefix(&[MESSAGE_MARK])?).ok()
+    serde_json::from_slice(body.strip_prefix(&[MESSAGE_TAG])?).ok()
 }
 
-fn other_release() -> ApiError {
+fn unsupported_version() -> ApiError {
     ApiError::new(ErrorCode::UnsupportedVersion, "the active controller's version does not support this operation")
 }
 
 /// Changes a mirror. Returns once this broker's image has the change.
 pub async fn edit_mirror(metadata: &Metadata, name: &str, edit: MirrorEdit) -> Result<(), ApiError> {
-    let response = metadata.send_privately(PrivateRequest::MirrorEdit(EditMirror(name.to_owned(), edit))).await?;
-    let PrivateResponse::Changed(end) = response else { return Err(other_release()) };
-    metadata.receive_until(end).await
+    let response = metadata.send_private_request(PrivateRequest::MirrorEdit(EditMirror(name.to_owned(), edit))).await?;
+    let PrivateResponse::Changed(end) = response else { return Err(unsupported_version()) };
+    metadata.await_offset(end).await
 }
 
 #[cfg(test)]

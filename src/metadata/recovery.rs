@@ -7,12 +7,12 @@
 
 use std::io;
 
-use crate::adopted_access::note_entries;
+use crate::adopted_access::digests_record;
 use crate::quorum::rewrite::{ALL_KEYS, write_only_voter};
 use crate::quorum::stored::StoredMetadata;
 use crate::quorum::types::{Member, MemberEndpoint, VoterId};
-use crate::state_table::{Fate, RecoveryPath, StateKind};
-use crate::tier_retention::forget_declarations;
+use crate::state_table::{RecoveryPath, StateKind, StateOutcome};
+use crate::tier_retention::clear_declarations;
 use ottla_base::ids::{BrokerId, KafkaUuid, PartitionIndex, TopicId, WallMillis};
 use ottla_base::meta_store::MetaStore;
 use ottla_image::brokers::Broker;
@@ -22,8 +22,8 @@ use ottla_image::partitions::{PartitionRegistration, directory};
 use ottla_image::record::MetadataRecord;
 use ottla_image::restored_producers::with_restored_producers;
 use ottla_image::tier::{TierOwner, TierRecord};
-use ottla_image::tier_notes::TierStanding;
-use ottla_image::{ClusterImage, ClusterRecord, ImageIndex, later_records, replay_records};
+use ottla_image::tier_notes::TierOwnershipState;
+use ottla_image::{ClusterImage, ClusterRecord, ImageIndex, extended_records, replay_records};
 
 /// A recovery raises every epoch by at least this much.
 pub const EPOCH_STRIDE: i32 = 1_000_000;
@@ -51,7 +51,7 @@ pub struct Recovery {
 
 /// The state of the survivor's replica of a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum SurvivingCopy {
+pub enum SurvivingReplica {
     /// Its replica was in sync, or eligible to lead.
     InSync,
     /// Its replica may lack acknowledged records.
@@ -61,21 +61,21 @@ pub enum SurvivingCopy {
 
 impl Recovery {
     /// Returns the state of the survivor's replica of a partition.
-    pub fn copy_of(&self, partition: &PartitionRegistration) -> SurvivingCopy {
+    pub fn copy_of(&self, partition: &PartitionRegistration) -> SurvivingReplica {
         let home = partition.directory(self.node);
         let is_unknown = [directory::UNASSIGNED, directory::MIGRATING].contains(&home);
         let is_here = self.directories.contains(&home) || (is_unknown && !self.directories.is_empty());
         if !is_here || !partition.replicas.contains(&self.node) {
-            SurvivingCopy::Missing
+            SurvivingReplica::Missing
         } else if partition.isr.contains(&self.node) || partition.elr.contains(&self.node) {
-            SurvivingCopy::InSync
+            SurvivingReplica::InSync
         } else {
-            SurvivingCopy::Behind
+            SurvivingReplica::Behind
         }
     }
 
     /// The partitions of which the survivor has this kind of copy.
-    pub fn partitions(&self, image: &ClusterImage, copy: SurvivingCopy) -> Vec<(TopicId, PartitionIndex)> {
+    pub fn partitions(&self, image: &ClusterImage, copy: SurvivingReplica) -> Vec<(TopicId, PartitionIndex)> {
         let of_topics = image.topics.iter().flat_map(|topic| {
             let chosen = (0..).zip(&topic.partitions).filter(|(_, partition)| self.copy_of(partition) == copy);
             chosen.map(|(index, _)| (topic.id, index))
@@ -115,23 +115,23 @@ impl Recovery {
                 MetadataRecord::ControllerClaim { .. } => continue,
                 MetadataRecord::RegisterBroker(broker) if self.is_alone && broker.id != self.node => continue,
                 MetadataRecord::RegisterBroker(mut broker) => {
-                    forget_declarations(&mut broker);
+                    clear_declarations(&mut broker);
                     MetadataRecord::RegisterBroker(Broker { fenced: true, shutting_down: None, ..broker })
                 }
                 MetadataRecord::Partition { topic, index, registration } => {
                     let registration = self.partition(registration, before)?;
                     MetadataRecord::Partition { topic, index, registration }
                 }
-                other if StateKind::of_record(&other).is_carried(RecoveryPath::Recover) => other,
+                other if StateKind::of_record(&other).is_preserved(RecoveryPath::Recover) => other,
                 _ => continue,
             });
         }
-        for kind in RecoveryPath::Recover.kinds(Fate::Advanced) {
+        for kind in RecoveryPath::Recover.kinds(StateOutcome::Advanced) {
             records.push(self.advance(kind, before)?);
         }
         records.push(MetadataRecord::FeatureLevel { name: KRAFT_VERSION.to_owned(), level: self.kraft_version });
         records.extend(self.tier(before));
-        let records: Vec<_> = records.into_iter().map(ClusterRecord::Base).chain(later_records(before)).collect();
+        let records: Vec<_> = records.into_iter().map(ClusterRecord::Base).chain(extended_records(before)).collect();
         let index = ImageIndex {
             controller_epoch: self.next_epoch(before.index.controller_epoch, before)?,
             next_offset: self.next_id(before.index.next_offset, before)?,
@@ -159,16 +159,16 @@ impl Recovery {
         if !before.tier.is_used() {
             return Vec::new();
         }
-        let standing = match TierStanding::of(before) {
-            _ if self.is_alone => TierStanding::ReadOnly,
-            TierStanding::Owner => TierStanding::Recovered(before.index.next_offset),
-            TierStanding::Rebuilding(_) => TierStanding::Rebuilding(true),
+        let standing = match TierOwnershipState::of(before) {
+            _ if self.is_alone => TierOwnershipState::ReadOnly,
+            TierOwnershipState::Owner => TierOwnershipState::Recovered(before.index.next_offset),
+            TierOwnershipState::Rebuilding(_) => TierOwnershipState::Rebuilding(true),
             standing => standing,
         };
         let owner = before.tier.owner;
         let owner = TierOwner { token: self.id, previous: self.id, other: Some(owner.generation), ..owner };
         let mut records = standing.records(before);
-        records.extend(note_entries(before).filter(|_| standing.awaits_manifest()));
+        records.extend(digests_record(before).filter(|_| standing.awaits_manifest()));
         records.push(MetadataRecord::Tier(TierRecord::Owner(owner)));
         records
     }
@@ -194,14 +194,14 @@ impl Recovery {
         let me = self.node;
         let copy = self.copy_of(&partition);
         let (eligible, last_leader) =
-            if copy == SurvivingCopy::InSync || (self.is_alone && copy == SurvivingCopy::Behind) {
+            if copy == SurvivingReplica::InSync || (self.is_alone && copy == SurvivingReplica::Behind) {
                 (vec![me], Some(me))
             } else {
                 let mut eligible = [&partition.isr[..], &partition.elr[..]].concat();
                 eligible.sort_unstable();
                 (eligible, partition.leader.or(partition.last_known_elr.first().copied()))
             };
-        if self.is_alone && copy != SurvivingCopy::Missing {
+        if self.is_alone && copy != SurvivingReplica::Missing {
             partition.directories = vec![partition.directory(me)];
             partition.replicas = vec![me];
             partition.adding = Vec::new();
@@ -226,7 +226,9 @@ impl Recovery {
 /// True if a survivor that was restored from a backup lacks an in-sync replica, so that the cluster will have records
 /// from different instants.
 pub fn mixes_backups(recovery: &Recovery, image: &ClusterImage) -> bool {
-    [SurvivingCopy::Behind, SurvivingCopy::Missing].into_iter().any(|copy| !recovery.partitions(image, copy).is_empty())
+    [SurvivingReplica::Behind, SurvivingReplica::Missing]
+        .into_iter()
+        .any(|copy| !recovery.partitions(image, copy).is_empty())
 }
 
 /// Recovers the `store` of a node that was restored from a backup, if the node is the only voter and `is_due` agrees.
@@ -307,7 +309,7 @@ mod tests {
         let copies: Vec<_> = partitions(&before(1)).iter().map(|partition| recovery.copy_of(partition)).collect();
         assert_eq!(
             copies,
-            [SurvivingCopy::InSync, SurvivingCopy::Behind, SurvivingCopy::Missing, SurvivingCopy::Missing]
+            [SurvivingReplica::InSync, SurvivingReplica::Behind, SurvivingReplica::Missing, SurvivingReplica::Missing]
         );
         let after = recovery.image(&before(1)).unwrap();
         let eligible: Vec<_> = partitions(&after).iter().map(|partition| partition.elr.clone()).collect();

@@ -20,7 +20,7 @@ use kafka_protocol::protocol::{Request, StrBytes};
 
 use crate::controller::directories::DirectoryAssignment;
 use crate::controller::heartbeats::HeartbeatReply;
-use crate::controller::isr::{AlterPartition, Altered, AlteredPartition};
+use crate::controller::isr::{AlterPartition, AlterPartitionResult, AlteredPartition};
 use crate::controller::partitions::MutationQuota;
 use crate::controller::queue::not_controller;
 use crate::controller::registrations::Registration;
@@ -31,7 +31,7 @@ use crate::node::Metadata;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, KafkaUuid, PartitionIndex, ProducerId, TopicId};
 use ottla_image::brokers::Endpoint;
-use ottla_peer::PeerFailed;
+use ottla_peer::PeerRequestError;
 use ottla_wire::bridge;
 
 /// The maximum time that a controller may take to respond.
@@ -104,7 +104,7 @@ impl Metadata {
     }
 
     /// Proposes ISRs for partitions that this broker leads. The results are in the order of `changes`.
-    pub async fn alter_partitions(&self, changes: Vec<AlterPartition>) -> Result<Vec<Altered>, ApiError> {
+    pub async fn alter_partitions(&self, changes: Vec<AlterPartition>) -> Result<Vec<AlterPartitionResult>, ApiError> {
         let sender = self.registration.id;
         let epoch = self.broker_epoch();
         if self.is_active() {
@@ -116,7 +116,7 @@ impl Metadata {
             .with_topics(proposals(&changes));
         let response = self.call(&self.connections.others, 3, &request).await?;
         refused(response.error_code)?;
-        let mut responses: BTreeMap<(TopicId, PartitionIndex), Altered> = BTreeMap::new();
+        let mut responses: BTreeMap<(TopicId, PartitionIndex), AlterPartitionResult> = BTreeMap::new();
         for topic in response.topics {
             for partition in topic.partitions {
                 responses.insert((topic.topic_id.into(), partition.partition_index), altered(&partition));
@@ -242,8 +242,8 @@ impl Metadata {
         tokio::select! {
             biased;
             answer = peer.call(version, request, TIMEOUT) => answer.map_err(|failed| match failed {
-                PeerFailed::NotSent(why) => ApiError::new(ErrorCode::NotController, why),
-                PeerFailed::Unanswered(why) => ApiError::new(ErrorCode::RequestTimedOut, why),
+                PeerRequestError::NotSent(why) => ApiError::new(ErrorCode::NotController, why),
+                PeerRequestError::Unanswered(why) => ApiError::new(ErrorCode::RequestTimedOut, why),
             }),
             _ = deposed => Err(ApiError::new(ErrorCode::RequestTimedOut, "the active controller changed")),
         }
@@ -307,7 +307,7 @@ fn proposals(changes: &[AlterPartition]) -> Vec<alter_partition_request::TopicDa
     topics.into_iter().map(topic).collect()
 }
 
-fn altered(partition: &alter_partition_response::PartitionData) -> Altered {
+fn altered(partition: &alter_partition_response::PartitionData) -> AlterPartitionResult {
     let code = ErrorCode::from_code(partition.error_code);
     if code.is_error() {
         return Err(code);

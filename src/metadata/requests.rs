@@ -9,12 +9,12 @@ use crate::controller::acls::{CreateAcls, DeleteAcls, DeletedAcls};
 use crate::controller::client_quotas::{AlterClientQuotas, QuotaAlteration};
 use crate::controller::credentials::ScramAlterations;
 use crate::controller::directories::{AssignDirectories, DirectoryAssignment};
-use crate::controller::elections::{ElectLeaders, Elected};
+use crate::controller::elections::{ElectLeaders, PartitionElectionResult};
 use crate::controller::features::{FeatureUpdate, UpdateFeatures};
 use crate::controller::heartbeats::HeartbeatReply;
-use crate::controller::isr::{AlterPartition, AlterPartitions, Altered};
+use crate::controller::isr::{AlterPartition, AlterPartitionResult, AlterPartitions};
 use crate::controller::partition_change::Election;
-use crate::controller::partitions::{CreatePartitions, Growth, MutationQuota};
+use crate::controller::partitions::{CreatePartitions, MutationQuota, NewPartitionsSpec};
 use crate::controller::producer_ids::AllocateProducerIds;
 use crate::controller::queue::not_controller;
 use crate::controller::reassignments::{ReassignPartitions, Reassignment};
@@ -60,8 +60,13 @@ impl Metadata {
     }
 
     /// Adds partitions to topics within `quota`.
-    pub async fn create_partitions(&self, growths: Vec<Growth>, validate: bool, quota: MutationQuota) -> PerItem<()> {
-        self.request(CreatePartitions { growths, seed: self.env.random_u64(), validate, quota }).await
+    pub async fn create_partitions(
+        &self,
+        additions: Vec<NewPartitionsSpec>,
+        validate: bool,
+        quota: MutationQuota,
+    ) -> PerItem<()> {
+        self.request(CreatePartitions { additions, seed: self.env.random_u64(), validate, quota }).await
     }
 
     /// Alters settings, atomically for each resource.
@@ -128,7 +133,7 @@ impl Metadata {
         &self,
         election: Election,
         partitions: Option<Vec<(String, PartitionIndex)>>,
-    ) -> Result<Vec<Elected>, ApiError> {
+    ) -> Result<Vec<PartitionElectionResult>, ApiError> {
         self.request(ElectLeaders { election, partitions }).await
     }
 
@@ -174,7 +179,7 @@ impl Metadata {
         sender: BrokerId,
         epoch: i64,
         changes: Vec<AlterPartition>,
-    ) -> Result<Vec<Altered>, ApiError> {
+    ) -> Result<Vec<AlterPartitionResult>, ApiError> {
         self.active_tasks()?.requests.request(AlterPartitions { sender, epoch, changes }).await?
     }
 

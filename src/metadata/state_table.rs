@@ -10,7 +10,7 @@ use ottla_image::tier_notes::RECOVERED_ACCESS;
 use ottla_image::{ClusterRecord, MetadataRecord, ResourceKind};
 use ottla_security::roles::{RoleMembership, role_of};
 
-use Fate::{Absent, Advanced, Carried, Lost, Partial};
+use StateOutcome::{Absent, Advanced, Carried, Lost, Partial};
 
 /// A way to roll a cluster back to an earlier state, or to migrate it to another cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -28,7 +28,7 @@ pub enum RecoveryPath {
 
 /// What a [`RecoveryPath`] does with one kind of state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Fate {
+pub enum StateOutcome {
     Carried,
     /// Carried over, except for the part that is named.
     Partial(&'static str),
@@ -47,13 +47,14 @@ macro_rules! state_kinds {
             $($kind,)*
         }
 
-        const ROWS: &[(StateKind, &str, [Fate; RecoveryPath::ALL.len()])] = &[$((StateKind::$kind, $name, $fates),)*];
+        const ROWS: &[(StateKind, &str, [StateOutcome; RecoveryPath::ALL.len()])] =
+            &[$((StateKind::$kind, $name, $fates),)*];
     };
 }
 
-const UNTIERED_TOPICS: Fate = Partial("untiered topics");
-const UNTIERED_RECORDS: Fate = Partial("records of untiered topics");
-const LOCAL_RECORDS: Fate = Partial("records of topics that are neither tiered nor compacted");
+const UNTIERED_TOPICS: StateOutcome = Partial("untiered topics");
+const UNTIERED_RECORDS: StateOutcome = Partial("records of untiered topics");
+const LOCAL_RECORDS: StateOutcome = Partial("records of topics that are neither tiered nor compacted");
 
 // The columns are restore, recover, restore-cluster, adoption, cutover, failback, import and export.
 state_kinds! {
@@ -100,7 +101,7 @@ impl RecoveryPath {
     }
 
     /// The kinds of state that have this fate.
-    pub fn kinds(self, fate: Fate) -> impl Iterator<Item = StateKind> {
+    pub fn kinds(self, fate: StateOutcome) -> impl Iterator<Item = StateKind> {
         ROWS.iter().map(|(kind, ..)| *kind).filter(move |kind| kind.fate(self) == fate)
     }
 
@@ -117,12 +118,12 @@ impl RecoveryPath {
 }
 
 impl StateKind {
-    pub fn fate(self, path: RecoveryPath) -> Fate {
+    pub fn fate(self, path: RecoveryPath) -> StateOutcome {
         ROWS[self as usize].2[path as usize]
     }
 
     /// True if `path` carries over at least a part of this state.
-    pub fn is_carried(self, path: RecoveryPath) -> bool {
+    pub fn is_preserved(self, path: RecoveryPath) -> bool {
         matches!(self.fate(path), Carried | Partial(_))
     }
 

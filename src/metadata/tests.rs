@@ -51,7 +51,7 @@ pub(super) fn options(store: &Arc<MemoryStore>) -> MetadataOptions {
         quorum: QuorumSettings::default(),
         bootstrap_features: vec![("metadata.version".into(), 30), ("transaction.version".into(), 2)],
         bootstrap_settings: SettingMap::from([("min.insync.replicas".into(), "2".into())]),
-        rules: Rules::plain(),
+        rules: ControllerRules::plain(),
         security: OutgoingSecurity::default(),
         snapshot_log_bytes: SNAPSHOT_LOG_BYTES,
     }
@@ -215,7 +215,7 @@ fn bare(store: Arc<MemoryStore>) -> QuorumOptions {
         member: Member::default(),
         auto_join: false,
         seeds: Vec::new(),
-        timing: Timing::default(),
+        timing: QuorumTimeouts::default(),
         snapshot_log_bytes: u64::MAX,
     }
 }

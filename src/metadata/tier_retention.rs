@@ -178,7 +178,7 @@ pub fn declarations(config: &Config) -> impl Iterator<Item = (String, (i16, i16)
 
 /// Returns the record that retains tiered records indefinitely, if an earlier version wrote the restore point `image`
 /// and neither the restore point nor the new `config` specifies their retention.
-pub fn keep_if_unknown(image: &ClusterImage, config: &Config) -> Option<MetadataRecord> {
+pub fn retain_if_unknown(image: &ClusterImage, config: &Config) -> Option<MetadataRecord> {
     let limit = RetentionLimit::Time;
     let mut topics = image.settings.with_prefix(ResourceKind::Topic, "");
     let is_inherited = topics.any(|(_, own)| flag(own, TIERED) == Some(true) && !own.contains_key(limit.topic_key()));
@@ -195,7 +195,7 @@ pub(crate) fn on_registration(image: &ClusterImage, earlier: Option<&Broker>, id
 }
 
 /// Makes the broker's next declaration count as its first, so that a recovery with other settings is not a change.
-pub(crate) fn forget_declarations(broker: &mut Broker) {
+pub(crate) fn clear_declarations(broker: &mut Broker) {
     broker.features.retain(|name, _| !name.starts_with(DECLARED));
 }
 
@@ -249,7 +249,7 @@ mod tests {
         let image = &mut ClusterImage::default();
         register(image, 1, "set.365");
         let mut broker = (**image.brokers.by_id(BrokerId(1)).unwrap()).clone();
-        forget_declarations(&mut broker);
+        clear_declarations(&mut broker);
         image.absorb(&[MetadataRecord::RegisterBroker(broker)]);
         let inherited = ["set.7", "set.7", "set.30"].map(|default| register(image, 1, default));
         assert_eq!(inherited, [Some(365), Some(365), Some(30)]);

@@ -12,7 +12,7 @@ pub struct Condition {
     pub text: &'static str,
     /// How long the condition may last before a warning is logged, in multiples of `broker.session.timeout.ms`. A
     /// normal restart can cause it too.
-    pub sessions_unlogged: u32,
+    pub grace_sessions: u32,
     /// The alert's name, how long the condition must last before the alert fires, and the alert's severity.
     pub alert: (&'static str, &'static str, &'static str),
     pub cause: &'static str,
@@ -23,7 +23,7 @@ impl Condition {
     pub const NO_CONTROLLER: Condition = Condition {
         name: "no_controller",
         text: "the quorum is lost and no controller is active",
-        sessions_unlogged: 1,
+        grace_sessions: 1,
         alert: ("OttlaQuorumLost", "1m", "critical"),
         cause: "A majority of voters is down or unreachable from this node. Leaders cannot be elected and topics \
                 cannot be created",
@@ -33,7 +33,7 @@ impl Condition {
     pub const REFUSED: Condition = Condition {
         name: "controller_refuses",
         text: "authentication or authorization with a controller failed",
-        sessions_unlogged: 1,
+        grace_sessions: 1,
         alert: ("OttlaControllerRefuses", "1m", "critical"),
         cause: "The connection to a controller failed because of an untrusted certificate, invalid credentials or \
                 missing permissions",
@@ -43,7 +43,7 @@ impl Condition {
     pub const OBSERVER: Condition = Condition {
         name: "only_observer",
         text: "this controller is only an observer and cannot vote",
-        sessions_unlogged: 2,
+        grace_sessions: 2,
         alert: ("OttlaControllerOnlyObserves", "10m", "warning"),
         cause: "In a dynamic quorum, a controller that is new or has a new disk cannot vote until it is added as a \
                 voter",
@@ -54,7 +54,7 @@ impl Condition {
     pub const VOTER_SILENT: Condition = Condition {
         name: "voter_silent",
         text: "a voter is not responding",
-        sessions_unlogged: 3,
+        grace_sessions: 3,
         alert: ("OttlaVoterSilent", "5m", "warning"),
         cause: "The voter is down or unreachable, or its disk was replaced. Without this voter, the quorum tolerates \
                 fewer failures",
@@ -64,7 +64,7 @@ impl Condition {
     pub const VOTER_LAGS: Condition = Condition {
         name: "voter_lags",
         text: "a voter is lagging",
-        sessions_unlogged: 3,
+        grace_sessions: 3,
         alert: ("OttlaVoterLags", "5m", "warning"),
         cause: "The voter responds but is missing committed metadata",
         solution: "A voter normally lags for a short time after it starts. If the lag persists, check the voter's disk \
@@ -73,7 +73,7 @@ impl Condition {
     pub const CATCHING_UP: Condition = Condition {
         name: "catching_up",
         text: "this node is catching up",
-        sessions_unlogged: 3,
+        grace_sessions: 3,
         alert: ("OttlaNodeCatchesUp", "30m", "warning"),
         cause: "Replicas on this node are not in the ISR because the node was down, has a new disk, or is too slow",
         solution: "Wait until `/health/caught-up` succeeds before you stop another node. If the lag does not decrease, \
@@ -82,7 +82,7 @@ impl Condition {
     pub const DISK_STALLED: Condition = Condition {
         name: "disk_stalled",
         text: "a data directory is stalled",
-        sessions_unlogged: 0,
+        grace_sessions: 0,
         alert: ("OttlaDiskStalled", "0m", "critical"),
         cause: "A read or write has taken longer than `ottla.disk.stall.timeout.ms`, or reads are failing. Each \
                 replica in the directory leaves the ISR, unless it is the last in-sync replica",
@@ -92,7 +92,7 @@ impl Condition {
     pub const DISK_PROBATION: Condition = Condition {
         name: "disk_probation",
         text: "a data directory has just recovered from a stall",
-        sessions_unlogged: 0,
+        grace_sessions: 0,
         alert: ("OttlaDiskOnProbation", "5m", "warning"),
         cause: "Disk I/O in a data directory stalled and has now recovered. Its replicas rejoin the ISR after a delay, \
                 so that an unreliable disk does not cause repeated leader changes. The delay doubles with each stall",
@@ -101,7 +101,7 @@ impl Condition {
     pub const RECORDS_UNREADABLE: Condition = Condition {
         name: "records_unreadable",
         text: "damaged records cannot be repaired",
-        sessions_unlogged: 0,
+        grace_sessions: 0,
         alert: ("OttlaRecordsUnreadable", "0m", "critical"),
         cause: "No available replica has an intact copy of the damaged records. Consumers that fetch from this broker \
                 cannot read past those records",
@@ -112,7 +112,7 @@ impl Condition {
     pub const INDEX_DAMAGED: Condition = Condition {
         name: "index_damaged",
         text: "the index of a data directory is damaged",
-        sessions_unlogged: 0,
+        grace_sessions: 0,
         alert: ("OttlaIndexDamaged", "1m", "critical"),
         cause: "The node restarts automatically to rebuild the damaged index. The rebuild needs free disk space. A \
                 replica that has lost its log stays offline until another broker leads the partition",
@@ -122,7 +122,7 @@ impl Condition {
     pub const REPLICA_DAMAGED: Condition = Condition {
         name: "replica_damaged",
         text: "damaged data is being repaired",
-        sessions_unlogged: 3,
+        grace_sessions: 3,
         alert: ("OttlaReplicaDamaged", "10m", "warning"),
         cause: "A read or a background check found corrupt or missing data. The replica leaves the ISR, fetches the \
                 records from another replica, and rejoins",
@@ -132,7 +132,7 @@ impl Condition {
     pub const TASK_PANICKED: Condition = Condition {
         name: "task_panicked",
         text: "a task has panicked",
-        sessions_unlogged: 0,
+        grace_sessions: 0,
         alert: ("OttlaTaskPanicked", "0m", "warning"),
         cause: "An internal error (a Rust panic) occurred because of a bug in Ottla. The node closed the affected \
                 connection or restarted the affected task, and is still running",
@@ -142,7 +142,7 @@ impl Condition {
     pub const LOG_BLOCKED: Condition = Condition {
         name: "log_blocked",
         text: "log lines are being dropped",
-        sessions_unlogged: 0,
+        grace_sessions: 0,
         alert: ("OttlaLogBlocked", "5m", "warning"),
         cause: "Ottla is dropping log messages because nothing is reading its standard output. The node continues to \
                 serve requests",
@@ -151,7 +151,7 @@ impl Condition {
     pub const NO_SCRAM_USER: Condition = Condition {
         name: "no_scram_user",
         text: "no user can authenticate with SCRAM",
-        sessions_unlogged: 1,
+        grace_sessions: 1,
         alert: ("OttlaNoScramUser", "5m", "critical"),
         cause: "A listener has SCRAM enabled, but no user has credentials for the listener's SCRAM mechanisms",
         solution: "Add users with `kafka-configs` through another listener. If the cluster is still empty, you can \
@@ -160,7 +160,7 @@ impl Condition {
     pub const SCRAM_UNUSED: Condition = Condition {
         name: "add_scram_unused",
         text: "SCRAM users specified with --add-scram were not created",
-        sessions_unlogged: 1,
+        grace_sessions: 1,
         alert: ("OttlaFormattedUsersMissing", "5m", "warning"),
         cause: "The controllers were formatted with different `--add-scram` options. Only the options of the first \
                 active controller take effect",
@@ -170,7 +170,7 @@ impl Condition {
     pub const MIRROR_LATE: Condition = Condition {
         name: "mirror_late_records",
         text: "records were written to a mirror's source after the cutover",
-        sessions_unlogged: 0,
+        grace_sessions: 0,
         alert: ("OttlaMirrorLateRecords", "0m", "critical"),
         cause: "A producer is still writing to the old cluster. Its records are missing from this cluster",
         solution: "Switch the producer to this cluster. Run `ottla cluster-mirrors --describe` to see the offsets of \
@@ -180,7 +180,7 @@ impl Condition {
     pub const MIRROR_FAILED: Condition = Condition {
         name: "mirror_failed",
         text: "a mirrored partition has failed",
-        sessions_unlogged: 0,
+        grace_sessions: 0,
         alert: ("OttlaMirrorFailed", "0m", "warning"),
         cause: "The source topic was deleted, or records would be lost if mirroring continued, for example because the \
                 source's log was truncated",
@@ -190,7 +190,7 @@ impl Condition {
     pub const MIRROR_SOURCE_SILENT: Condition = Condition {
         name: "mirror_source_silent",
         text: "a mirror cannot read its source cluster",
-        sessions_unlogged: 3,
+        grace_sessions: 3,
         alert: ("OttlaMirrorSourceSilent", "5m", "warning"),
         cause: "The source is down or unreachable, rejects the mirror's credentials, or denies access to a topic. The \
                 mirror is falling behind",
@@ -201,7 +201,7 @@ impl Condition {
     pub const TIER_OTHER_OWNER: Condition = Condition {
         name: "tier_other_owner",
         text: "another cluster owns the tiered storage bucket",
-        sessions_unlogged: 0,
+        grace_sessions: 0,
         alert: ("OttlaTierOtherOwner", "0m", "critical"),
         cause: "Only one cluster, the owner, can write to a tiered storage bucket. This cluster is not the owner, so \
                 its records accumulate on local disks. This can happen after a restore, or when two clusters have the \
@@ -210,20 +210,20 @@ impl Condition {
                    the progress. If two clusters share the bucket, shut one down permanently. To make this cluster the \
                    owner, set `ottla.tier.take.over` to the generation number that `/health/ready` shows",
     };
-    pub const TIER_FAILS: Condition = Condition {
+    pub const TIER_FAILING: Condition = Condition {
         name: "tier_fails",
         text: "tiered storage requests are failing",
-        sessions_unlogged: 1,
+        grace_sessions: 1,
         alert: ("OttlaTierFails", "5m", "warning"),
         cause: "The bucket is unavailable or rejects the credentials. Old records cannot be read, and local data \
                 cannot be offloaded",
         solution: "See `/health/ready` for the cause and any suggested remedy. Check the bucket and the credentials. \
                    The broker retries automatically",
     };
-    pub const TIER_LAGS: Condition = Condition {
+    pub const TIER_LAGGING: Condition = Condition {
         name: "tier_uploads_lag",
         text: "tiered storage uploads are lagging",
-        sessions_unlogged: 1,
+        grace_sessions: 1,
         alert: ("OttlaTierUploadsLag", "15m", "warning"),
         cause: "Uploads to tiered storage are more than ten upload intervals (`remote.log.manager.task.interval.ms`) \
                 late. The records exist only on local disks, so they cannot be restored from the bucket",
@@ -233,7 +233,7 @@ impl Condition {
     pub const RESTORE_POINT_OLD: Condition = Condition {
         name: "tier_restore_point_old",
         text: "the tiered storage restore point is out of date",
-        sessions_unlogged: 1,
+        grace_sessions: 1,
         alert: ("OttlaTierRestorePointOld", "5m", "warning"),
         cause: "The latest restore point (a metadata snapshot in the bucket) is more than three intervals \
                 (`ottla.tier.restore.point.interval.ms`) old. A restore from the bucket would miss later changes",
@@ -243,7 +243,7 @@ impl Condition {
     pub const JOB_OPEN: Condition = Condition {
         name: "order_open",
         text: "an erasure, re-encryption or key rotation job has not completed",
-        sessions_unlogged: 0,
+        grace_sessions: 0,
         alert: ("OttlaOrderOpen", "0m", "warning"),
         cause: "An erasure, re-encryption or key rotation job has been running for more than a day. The affected \
                 records or old encryption keys are still on a broker or in tiered storage",
@@ -274,8 +274,8 @@ impl Condition {
         &Condition::MIRROR_FAILED,
         &Condition::MIRROR_SOURCE_SILENT,
         &Condition::TIER_OTHER_OWNER,
-        &Condition::TIER_FAILS,
-        &Condition::TIER_LAGS,
+        &Condition::TIER_FAILING,
+        &Condition::TIER_LAGGING,
         &Condition::RESTORE_POINT_OLD,
         &Condition::JOB_OPEN,
     ];
@@ -284,9 +284,9 @@ impl Condition {
 /// The table of `docs/operate/troubleshooting.md`.
 pub fn conditions_markdown() -> String {
     let mut page = String::from("| Line | `condition` | Warning after | Cause | Solution |\n|---|---|---|---|---|\n");
-    for Condition { name, text, sessions_unlogged, cause, solution, .. } in all_conditions() {
+    for Condition { name, text, grace_sessions, cause, solution, .. } in all_conditions() {
         // The default of `broker.session.timeout.ms`.
-        let seconds = sessions_unlogged * 9;
+        let seconds = grace_sessions * 9;
         page += &format!("| `{text}` | `{name}` | {seconds} s | {cause} | {solution} |\n");
     }
     page
@@ -296,7 +296,7 @@ pub fn conditions_markdown() -> String {
 pub const MIRROR_INCOMPLETE: Condition = Condition {
     name: "mirror_incomplete",
     text: "a mirror is missing a topic, group offset or ACL that exists on the source cluster",
-    sessions_unlogged: 3,
+    grace_sessions: 3,
     alert: ("OttlaMirrorIncomplete", "5m", "warning"),
     cause: "The mirror could not copy a topic, offset or ACL because of an error or a conflict on this cluster, or \
             this cluster lacks a revocation or a deletion protection of the source. This blocks a planned cutover, and \
@@ -315,7 +315,7 @@ pub fn all_conditions() -> impl Iterator<Item = &'static Condition> {
 pub const STATE_LIMITED: Condition = Condition {
     name: "state_limited",
     text: "new producers, groups or offsets are rejected",
-    sessions_unlogged: 0,
+    grace_sessions: 0,
     alert: ("OttlaStateLimited", "5m", "warning"),
     cause: "The broker has reached a memory limit for tracking producers, groups or committed offsets. It rejects new \
             producers, groups or offsets with `POLICY_VIOLATION`; existing ones keep working. There is a limit per \
@@ -329,7 +329,7 @@ pub const STATE_LIMITED: Condition = Condition {
 pub const DELAY_BLOCKED: Condition = Condition {
     name: "delay_blocked",
     text: "a delay topic cannot deliver to its target",
-    sessions_unlogged: 1,
+    grace_sessions: 1,
     alert: ("OttlaDelayBlocked", "1m", "critical"),
     cause: "The target of a delay topic is missing or unavailable, has a different number of partitions, or rejects a \
             record. The records are kept, and are delivered when the problem is fixed",
@@ -341,7 +341,7 @@ pub const DELAY_BLOCKED: Condition = Condition {
 pub const TASK_STALLED: Condition = Condition {
     name: "task_stalled",
     text: "a background task is stalled",
-    sessions_unlogged: 0,
+    grace_sessions: 0,
     alert: ("OttlaTaskStalled", "1m", "warning"),
     cause: "A task, such as a backup, log compaction or storage maintenance, has work but has made no progress for 30 \
             seconds. It is waiting for a disk or for another broker, or every attempt fails",
@@ -353,7 +353,7 @@ pub const TASK_STALLED: Condition = Condition {
 pub const TRANSACTION_HANGING: Condition = Condition {
     name: "transaction_hanging",
     text: "a transaction is hanging",
-    sessions_unlogged: 0,
+    grace_sessions: 0,
     alert: ("OttlaTransactionHanging", "1m", "critical"),
     cause: "A transaction is open in a partition, but no coordinator knows about it, so it will never end. It blocks \
             `read_committed` consumers and log compaction",

@@ -23,7 +23,7 @@ pub struct TimeHistogram {
 
 /// A snapshot of a histogram.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub struct HistogramReading {
+pub struct HistogramSnapshot {
     /// The sum of all recorded durations.
     pub micros: u64,
     counts: [u64; BUCKETS],
@@ -37,13 +37,13 @@ impl TimeHistogram {
         self.counts[BOUNDS_MICROS.partition_point(|bound| *bound < micros)].fetch_add(1, Ordering::Relaxed);
     }
 
-    pub fn read(&self) -> HistogramReading {
+    pub fn read(&self) -> HistogramSnapshot {
         let read = |count: &AtomicU64| count.load(Ordering::Relaxed);
-        HistogramReading { micros: read(&self.micros), counts: self.counts.each_ref().map(read) }
+        HistogramSnapshot { micros: read(&self.micros), counts: self.counts.each_ref().map(read) }
     }
 }
 
-impl HistogramReading {
+impl HistogramSnapshot {
     /// The number of recorded durations.
     pub fn count(&self) -> u64 {
         self.counts.iter().sum()
@@ -59,12 +59,12 @@ impl HistogramReading {
     }
 }
 
-impl Add for HistogramReading {
-    type Output = HistogramReading;
+impl Add for HistogramSnapshot {
+    type Output = HistogramSnapshot;
 
-    fn add(self, other: HistogramReading) -> HistogramReading {
+    fn add(self, other: HistogramSnapshot) -> HistogramSnapshot {
         let counts = std::array::from_fn(|bucket| self.counts[bucket] + other.counts[bucket]);
-        HistogramReading { micros: self.micros + other.micros, counts }
+        HistogramSnapshot { micros: self.micros + other.micros, counts }
     }
 }
 

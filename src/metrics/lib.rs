@@ -18,5 +18,5 @@ pub use conditions::{
     conditions_markdown,
 };
 pub use dashboard::{dashboard_json, panels_markdown};
-pub use histogram::{HistogramReading, TimeHistogram};
+pub use histogram::{HistogramSnapshot, TimeHistogram};
 pub use table::*;

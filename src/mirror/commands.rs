@@ -4,16 +4,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::link::{MirrorLink, MirrorParts};
+use crate::link::{MirrorDependencies, MirrorLink};
 use crate::settings::MirrorSettings;
 use crate::source::SourceView;
-use crate::syncing::{check_again, named, note_initial_state};
+use crate::syncing::{named, recheck_erasures, record_initial_state};
 use ottla_admin::mirrors::{FailbackPhase, MirrorAction, MirrorCommand, MirrorSource, MirrorState, TopicPatterns};
-use ottla_admin::standby::{TakenTopic, Takeover, TakeoverRequest};
+use ottla_admin::standby::{CutOverTopic, Takeover, TakeoverRequest};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{KafkaUuid, check_topic_name};
 use ottla_client::Destination;
-use ottla_client::migration::NameChoice;
+use ottla_client::migration::NameSelector;
 use ottla_metadata::{MirrorChange, MirrorDefinition, MirrorEdit, MirroredTopic, edit_mirror};
 
 /// Shorter than the timeout of the client that sends the command.
@@ -22,7 +22,7 @@ const FIRST_NOTES_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Executes a mirror command. Returns the affected topics.
 pub async fn carry_out(
-    parts: &Arc<MirrorParts>,
+    parts: &Arc<MirrorDependencies>,
     MirrorCommand { mirror, action }: MirrorCommand,
 ) -> Result<Vec<String>, ApiError> {
     if check_topic_name(&mirror).is_err() {
@@ -37,13 +37,13 @@ pub async fn carry_out(
         MirrorAction::Create(source) => (define(parts, &mirror, source, true).await?, None),
         MirrorAction::Alter(source) => (define(parts, &mirror, source, false).await?, None),
         MirrorAction::Start(topics) => {
-            let matching = at_source(parts, &mirror, &topics).await?;
+            let matching = matching_source_topics(parts, &mirror, &topics).await?;
             check_not_stopped(parts, &mirror, &matching)?;
             forget_deleted(parts, &mirror, &matching).await?;
             (MirrorChange::Start(topics), Some(matching))
         }
         MirrorAction::FailBack(topics) => {
-            let matching = at_source(parts, &mirror, &topics).await?;
+            let matching = matching_source_topics(parts, &mirror, &topics).await?;
             fail_back(parts, &mirror, &topics).await?;
             forget_deleted(parts, &mirror, &matching).await?;
             (MirrorChange::Start(topics), Some(matching))
@@ -64,13 +64,13 @@ pub async fn carry_out(
     let definition = MirrorDefinition::of(&parts.metadata.image(), &mirror).filter(|_| is_new);
     if let Some(link) = definition.and_then(|it| MirrorLink::new(parts, &mirror, &it, &Arc::default()).ok()) {
         // If this fails, the first sync round does it instead.
-        parts.env.timeout(FIRST_NOTES_TIMEOUT, Box::pin(note_initial_state(&link))).await;
+        parts.env.timeout(FIRST_NOTES_TIMEOUT, Box::pin(record_initial_state(&link))).await;
     }
     Ok(matching.unwrap_or_else(|| concerned.into_iter().map(|(topic, _)| topic).collect()))
 }
 
 async fn define(
-    parts: &MirrorParts,
+    parts: &MirrorDependencies,
     mirror: &str,
     source: MirrorSource,
     is_new: bool,
@@ -82,7 +82,7 @@ async fn define(
 
 /// Fails if any of the topics was already cut over. Such a topic is not copied again, and ACLs and users are not copied
 /// while it exists.
-fn check_not_stopped(parts: &MirrorParts, mirror: &str, names: &[String]) -> Result<(), ApiError> {
+fn check_not_stopped(parts: &MirrorDependencies, mirror: &str, names: &[String]) -> Result<(), ApiError> {
     let image = parts.metadata.image();
     let is_stopped = |name: &&String| {
         let note = image.topics.by_name(name).and_then(|topic| MirroredTopic::of(&image, topic));
@@ -97,7 +97,7 @@ fn check_not_stopped(parts: &MirrorParts, mirror: &str, names: &[String]) -> Res
 }
 
 /// Forgets topics that were cut over and then deleted in this cluster, so that starting the mirror copies them again.
-async fn forget_deleted(parts: &MirrorParts, mirror: &str, names: &[String]) -> Result<(), ApiError> {
+async fn forget_deleted(parts: &MirrorDependencies, mirror: &str, names: &[String]) -> Result<(), ApiError> {
     let image = parts.metadata.image();
     let is_deleted = |note: MirroredTopic| note.mirror == mirror && image.topics.by_id(KafkaUuid(note.id)).is_none();
     let deleted = names.iter().filter(|name| MirroredTopic::named(&image, name).is_some_and(is_deleted));
@@ -108,9 +108,9 @@ async fn forget_deleted(parts: &MirrorParts, mirror: &str, names: &[String]) -> 
 }
 
 /// Starts a failback: closes for writes the matching topics that the source has taken over from this cluster.
-async fn fail_back(parts: &Arc<MirrorParts>, mirror: &str, patterns: &TopicPatterns) -> Result<(), ApiError> {
+async fn fail_back(parts: &Arc<MirrorDependencies>, mirror: &str, patterns: &TopicPatterns) -> Result<(), ApiError> {
     let image = parts.metadata.image();
-    let choice = NameChoice::of_topics(patterns).map_err(invalid)?;
+    let choice = NameSelector::of_topics(patterns).map_err(invalid)?;
     let definition = MirrorDefinition::of(&image, mirror).unwrap_or_default();
     if definition.state == MirrorState::Stopping {
         return Err(invalid(
@@ -130,11 +130,11 @@ async fn fail_back(parts: &Arc<MirrorParts>, mirror: &str, patterns: &TopicPatte
         response => response.map_err(|why| format!("cannot query the source: {}", String::from(why))),
     }
     .map_err(invalid)?;
-    let is_chosen = |it: &TakenTopic| {
+    let is_chosen = |it: &CutOverTopic| {
         let is_original = image.topics.by_name(&it.name).is_some_and(|own| own.id.0 == it.source_id);
         is_original && choice.has(&it.name) && settings.topics.has(&it.name)
     };
-    if let Some(TakenTopic { name, .. }) = deleted.iter().find(|it| is_chosen(it)) {
+    if let Some(CutOverTopic { name, .. }) = deleted.iter().find(|it| is_chosen(it)) {
         return Err(invalid(format!(
             "cannot fail back: the source deleted {name} after the failover. Delete the topic in this cluster too, or \
              skip it with --exclude"
@@ -162,19 +162,23 @@ async fn fail_back(parts: &Arc<MirrorParts>, mirror: &str, patterns: &TopicPatte
 }
 
 /// Runs before the diverged records of a failback are saved, and again before they are dropped.
-async fn check_erasures(parts: &Arc<MirrorParts>, mirror: &str, topics: &[String]) -> Result<(), ApiError> {
+async fn check_erasures(parts: &Arc<MirrorDependencies>, mirror: &str, topics: &[String]) -> Result<(), ApiError> {
     let Some(definition) = MirrorDefinition::of(&parts.metadata.image(), mirror) else { return Ok(()) };
     let link = MirrorLink::new(parts, mirror, &definition, &Arc::default()).map_err(invalid)?;
-    Box::pin(check_again(&link, topics)).await.map_err(invalid)
+    Box::pin(recheck_erasures(&link, topics)).await.map_err(invalid)
 }
 
 /// The source topics that a start command selects.
-async fn at_source(parts: &MirrorParts, mirror: &str, topics: &TopicPatterns) -> Result<Vec<String>, ApiError> {
+async fn matching_source_topics(
+    parts: &MirrorDependencies,
+    mirror: &str,
+    topics: &TopicPatterns,
+) -> Result<Vec<String>, ApiError> {
     let unknown = || ApiError::new(ErrorCode::ResourceNotFound, format!("mirror {mirror:?} does not exist"));
     let definition = MirrorDefinition::of(&parts.metadata.image(), mirror).ok_or_else(unknown)?;
     let settings =
         MirrorSettings::read(&parts.env, &parts.config.load(), mirror, &definition.source).map_err(invalid)?;
-    let choice = NameChoice::of_topics(topics).map_err(invalid)?;
+    let choice = NameSelector::of_topics(topics).map_err(invalid)?;
     let view = look(parts, &settings, None).await?;
     if view.cluster_id != definition.cluster_id {
         return Err(invalid(format!(
@@ -186,7 +190,11 @@ async fn at_source(parts: &MirrorParts, mirror: &str, topics: &TopicPatterns) ->
     Ok(topics.map(|(name, _)| name).filter(|name| settings.topics.has(name) && choice.has(name)).collect())
 }
 
-async fn look(parts: &MirrorParts, settings: &MirrorSettings, topics: Option<&[&str]>) -> Result<SourceView, ApiError> {
+async fn look(
+    parts: &MirrorDependencies,
+    settings: &MirrorSettings,
+    topics: Option<&[&str]>,
+) -> Result<SourceView, ApiError> {
     let source = settings.client();
     let env = &parts.env;
     let ask = async {
@@ -199,11 +207,11 @@ async fn look(parts: &MirrorParts, settings: &MirrorSettings, topics: Option<&[&
 }
 
 /// The mirror's topics that match the patterns. `None` means all topics, including those discovered in the meantime.
-fn chosen(parts: &MirrorParts, mirror: &str, topics: &TopicPatterns) -> Result<Option<Vec<String>>, ApiError> {
+fn chosen(parts: &MirrorDependencies, mirror: &str, topics: &TopicPatterns) -> Result<Option<Vec<String>>, ApiError> {
     if topics.exclude.is_empty() && (topics.include.is_empty() || topics.include == [".*"]) {
         return Ok(None);
     }
-    let choice = NameChoice::of_topics(topics).map_err(invalid)?;
+    let choice = NameSelector::of_topics(topics).map_err(invalid)?;
     let image = parts.metadata.image();
     let names = MirroredTopic::existing(&image, mirror).map(|(topic, _)| topic.name.to_string());
     Ok(Some(names.filter(|name| choice.has(name)).collect()))

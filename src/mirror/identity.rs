@@ -8,13 +8,13 @@ use bytes::Bytes;
 
 use crate::link::MirrorLink;
 use ottla_base::ids::{LeaderEpoch, Offset};
-use ottla_client::{KafkaClient, PartitionName, Visible};
+use ottla_client::{IsolationLevel, KafkaClient, PartitionName};
 use ottla_metadata::ResourceKind;
 use ottla_records::{BatchHeader, batches, layout, old_formats, records};
 
-const PARTITIONS_AT_ONCE: usize = 256;
+const PARTITIONS_PER_REQUEST: usize = 256;
 /// The initial fetch size for each partition. It grows for partitions that return no complete batch.
-const FIRST_BYTES: i32 = 32 << 10;
+const INITIAL_FETCH_BYTES: i32 = 32 << 10;
 
 /// The result of looking for the first batch that extends beyond an offset.
 enum FoundBatch {
@@ -36,11 +36,11 @@ pub async fn check_last_batches(
     let mut verdicts = BTreeMap::new();
     let is_compacted =
         |topic: &str| config.topic(&image.settings.of(ResourceKind::Topic, topic)).cleanup_policy.compact;
-    for some in ends.chunks(PARTITIONS_AT_ONCE) {
+    for some in ends.chunks(PARTITIONS_PER_REQUEST) {
         let mut ours = BTreeMap::new();
         let mut wanted = BTreeMap::new();
         let last: BTreeMap<_, _> =
-            some.iter().map(|(name, end)| (name.clone(), ((end - 1).max(0), FIRST_BYTES))).collect();
+            some.iter().map(|(name, end)| (name.clone(), ((end - 1).max(0), INITIAL_FETCH_BYTES))).collect();
         for (name, found) in first_batches(link, local, last.clone()).await {
             match found {
                 Ok(FoundBatch::Whole(header, batch)) if header.base_offset <= last[&name].0 => {
@@ -52,7 +52,9 @@ pub async fn check_last_batches(
         }
         for (name, found) in first_batches(link, &link.source, wanted).await {
             let verdict = found.map(|found| match found {
-                FoundBatch::Whole(header, batch) => agree(&ours[&name], &(header, batch), || is_compacted(&name.topic)),
+                FoundBatch::Whole(header, batch) => {
+                    batches_match(&ours[&name], &(header, batch), || is_compacted(&name.topic))
+                }
                 FoundBatch::Nothing => is_compacted(&name.topic),
                 FoundBatch::OutOfRange => true,
             });
@@ -69,8 +71,8 @@ pub async fn last_epochs(
     ends: &[(PartitionName, Offset)],
 ) -> Result<BTreeMap<PartitionName, LeaderEpoch>, String> {
     let mut epochs = BTreeMap::new();
-    for some in ends.chunks(PARTITIONS_AT_ONCE) {
-        let last = some.iter().map(|(name, end)| (name.clone(), (end - 1, FIRST_BYTES))).collect();
+    for some in ends.chunks(PARTITIONS_PER_REQUEST) {
+        let last = some.iter().map(|(name, end)| (name.clone(), (end - 1, INITIAL_FETCH_BYTES))).collect();
         for (name, found) in first_batches(link, local, last).await {
             if let FoundBatch::Whole(header, _) = found.map_err(|why| format!("cannot read {name}: {why}"))? {
                 epochs.insert(name, header.leader_epoch);
@@ -90,7 +92,9 @@ async fn first_batches(
     let mut found = BTreeMap::new();
     while !wanted.is_empty() {
         let before = wanted.len();
-        for (name, fetched) in client.fetch_many(&wanted, Visible::Everything, link.settings.response_bytes_max).await {
+        for (name, fetched) in
+            client.fetch_many(&wanted, IsolationLevel::Everything, link.settings.response_bytes_max).await
+        {
             let Some((offset, bytes)) = wanted.get_mut(&name) else { continue };
             let batch = match fetched {
                 // A new leader may not know yet that the batch is committed.
@@ -122,7 +126,7 @@ fn first_batch(log: Bytes, offset: Offset) -> Result<Option<FoundBatch>, String>
 }
 
 /// True if the two may be the same batch, allowing for records that compaction or erasure has removed on either side.
-fn agree(ours: &(BatchHeader, Bytes), theirs: &(BatchHeader, Bytes), is_compacted: impl Fn() -> bool) -> bool {
+fn batches_match(ours: &(BatchHeader, Bytes), theirs: &(BatchHeader, Bytes), is_compacted: impl Fn() -> bool) -> bool {
     if ours.0.base_offset == theirs.0.base_offset && ours.1[layout::MAGIC..] == theirs.1[layout::MAGIC..] {
         return true;
     }
@@ -158,7 +162,7 @@ mod tests {
     #[test]
     fn only_compaction_explains_a_missing_batch_and_nothing_explains_other_records() {
         let ours = batch(4, &["a", "b"]);
-        let verdicts = |theirs| [false, true].map(|is_compacted| agree(&ours, &theirs, || is_compacted));
+        let verdicts = |theirs| [false, true].map(|is_compacted| batches_match(&ours, &theirs, || is_compacted));
         assert_eq!(verdicts(batch(4, &["a", "b"])), [true; 2]);
         assert_eq!(verdicts(batch(5, &["b", "c"])), [true; 2]);
         assert_eq!(verdicts(batch(4, &["a", "x"])), [false; 2]);

@@ -36,35 +36,35 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-pub use link::MirrorParts;
+pub use link::MirrorDependencies;
 
-use link::{MirrorLink, MirrorStatus, OwnedTask};
+use link::{AbortOnDropTask, MirrorLink, MirrorStatus};
 use ottla_admin::mirrors::{MirrorCommand, MirrorSource, MirrorsReport};
-use ottla_base::env::spawn_vital;
+use ottla_base::env::spawn_critical;
 use ottla_base::error::ApiError;
 use ottla_metadata::maintenance_broker;
 use ottla_metadata::{ClusterImage, MirrorDefinition};
 
 /// The mirrors running on one broker.
 pub struct Mirrors {
-    parts: Arc<MirrorParts>,
+    parts: Arc<MirrorDependencies>,
     running: Mutex<BTreeMap<String, RunningMirror>>,
 }
 
 struct RunningMirror {
     source: MirrorSource,
     status: Arc<MirrorStatus>,
-    copying: Option<OwnedTask>,
-    syncing: Option<OwnedTask>,
+    copying: Option<AbortOnDropTask>,
+    syncing: Option<AbortOnDropTask>,
 }
 
 impl Mirrors {
     /// Starts the task that follows the metadata.
-    pub fn start(parts: MirrorParts) -> Arc<Mirrors> {
+    pub fn start(parts: MirrorDependencies) -> Arc<Mirrors> {
         let mirrors = Arc::new(Mirrors { parts: Arc::new(parts), running: Mutex::default() });
         let of_task = mirrors.clone();
         let mut images = mirrors.parts.metadata.watch();
-        spawn_vital(&mirrors.parts.env, "mirrors", async move {
+        spawn_critical(&mirrors.parts.env, "mirrors", async move {
             loop {
                 let image = images.borrow_and_update().clone();
                 of_task.follow(&image);
@@ -110,17 +110,17 @@ impl Mirrors {
             let status = &mirror.status;
             let link = || {
                 let link = MirrorLink::new(&self.parts, name, definition, status);
-                link.inspect_err(|why| status.note_unusable(name, why)).ok()
+                link.inspect_err(|why| status.record_unusable(name, why)).ok()
             };
             // A task that has panicked is replaced.
-            if mirror.copying.as_ref().is_none_or(OwnedTask::has_ended) {
-                mirror.copying = link().map(|link| OwnedTask::spawn(env, copying::run(link)));
+            if mirror.copying.as_ref().is_none_or(AbortOnDropTask::has_ended) {
+                mirror.copying = link().map(|link| AbortOnDropTask::spawn(env, copying::run(link)));
             }
             if first != Some(self.parts.partitions.node()) {
                 mirror.syncing = None;
                 *status.sync.lock() = None;
-            } else if mirror.syncing.as_ref().is_none_or(OwnedTask::has_ended) {
-                mirror.syncing = link().map(|link| OwnedTask::spawn(env, syncing::run(link)));
+            } else if mirror.syncing.as_ref().is_none_or(AbortOnDropTask::has_ended) {
+                mirror.syncing = link().map(|link| AbortOnDropTask::spawn(env, syncing::run(link)));
             }
         }
     }

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use crate::copying::progress::PartitionCopy;
 use crate::settings::MirrorSettings;
 use ottla_admin::mirrors::MirrorNotice;
-use ottla_base::env::{Env, spawn_vital};
+use ottla_base::env::{Env, spawn_critical};
 use ottla_base::ids::TopicIdPartition;
 use ottla_client::{KafkaClient, RetryPolicy};
 use ottla_config::Config;
@@ -23,7 +23,7 @@ use ottla_partitions::Partitions;
 const LOCAL_RETRY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The broker components that mirrors depend on.
-pub struct MirrorParts {
+pub struct MirrorDependencies {
     pub env: Env,
     pub config: Arc<ArcSwap<Config>>,
     pub metadata: Metadata,
@@ -34,7 +34,7 @@ pub struct MirrorParts {
 
 /// The context that one task of a mirror works with.
 pub struct MirrorLink {
-    pub parts: Arc<MirrorParts>,
+    pub parts: Arc<MirrorDependencies>,
     pub name: String,
     pub cluster_id: String,
     pub settings: MirrorSettings,
@@ -65,11 +65,11 @@ pub struct SyncStatus {
 }
 
 /// A task that is aborted when its owner drops it.
-pub struct OwnedTask(JoinHandle<()>);
+pub struct AbortOnDropTask(JoinHandle<()>);
 
 impl MirrorLink {
     pub fn new(
-        parts: &Arc<MirrorParts>,
+        parts: &Arc<MirrorDependencies>,
         name: &str,
         definition: &MirrorDefinition,
         status: &Arc<MirrorStatus>,
@@ -103,7 +103,7 @@ impl MirrorLink {
 }
 
 impl MirrorStatus {
-    pub fn note_unusable(&self, mirror: &str, why: &str) {
+    pub fn record_unusable(&self, mirror: &str, why: &str) {
         if self.unusable.lock().replace(why.to_owned()).is_none() {
             tracing::error!(
                 mirror,
@@ -114,9 +114,9 @@ impl MirrorStatus {
     }
 }
 
-impl OwnedTask {
-    pub fn spawn(env: &Env, task: impl Future<Output = ()> + Send + 'static) -> OwnedTask {
-        OwnedTask(spawn_vital(env, "mirror link", task))
+impl AbortOnDropTask {
+    pub fn spawn(env: &Env, task: impl Future<Output = ()> + Send + 'static) -> AbortOnDropTask {
+        AbortOnDropTask(spawn_critical(env, "mirror link", task))
     }
 
     pub fn has_ended(&self) -> bool {
@@ -124,7 +124,7 @@ impl OwnedTask {
     }
 }
 
-impl Drop for OwnedTask {
+impl Drop for AbortOnDropTask {
     fn drop(&mut self) {
         self.0.abort();
     }

@@ -3,7 +3,7 @@
 
 use std::sync::atomic::Ordering;
 
-use crate::link::{MirrorParts, MirrorStatus, SyncStatus};
+use crate::link::{MirrorDependencies, MirrorStatus, SyncStatus};
 use crate::settings::BOOTSTRAP_SERVERS;
 use ottla_admin::mirrors::{
     MirrorDetails, MirrorProgress, MirrorState, MirrorSyncStatus, MirroredPartitionStatus, MirroredTopicStatus,
@@ -17,7 +17,7 @@ use ottla_partitions::retention_forecast;
 const NOTICES_MAX: usize = 1000;
 
 pub fn mirror(
-    parts: &MirrorParts,
+    parts: &MirrorDependencies,
     image: &ClusterImage,
     name: &str,
     definition: MirrorDefinition,
@@ -67,7 +67,7 @@ pub fn mirror(
 }
 
 fn progress(
-    parts: &MirrorParts,
+    parts: &MirrorDependencies,
     id: TopicIdPartition,
     status: &MirrorStatus,
     settings: Option<&TopicSettings>,

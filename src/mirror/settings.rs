@@ -10,7 +10,7 @@ use std::time::Duration;
 use ottla_admin::mirrors::MirrorSource;
 use ottla_base::env::Env;
 use ottla_base::ids::DELAY_GROUP_PREFIX;
-use ottla_client::migration::{AclChoice, NameChoice};
+use ottla_client::migration::{AclSelector, NameSelector};
 use ottla_client::{Address, BrokerAddress, Connector, KafkaClient, RetryPolicy};
 use ottla_config::{ClientSettings, Config};
 use ottla_security::aws_iam;
@@ -54,17 +54,17 @@ pub struct MirrorSettings {
     connector: Connector,
     request_timeout: Duration,
     pub client_id: String,
-    pub topics: NameChoice,
-    groups: NameChoice,
-    pub acls: AclChoice,
+    pub topics: NameSelector,
+    groups: NameSelector,
+    pub acls: AclSelector,
     /// `None` if all are excluded.
-    pub users: Option<NameChoice>,
+    pub users: Option<NameSelector>,
     /// The topics whose erasure jobs are repeated in this cluster.
-    pub erasures: NameChoice,
+    pub erasures: NameSelector,
     /// The patterns of `erasures`, as text. When they change, all erasure jobs are examined again.
     pub erasures_text: String,
     /// The topic configuration keys that are copied.
-    pub properties: NameChoice,
+    pub properties: NameSelector,
     /// The replication factor of the copies. `None` means that of the source, or this cluster's default if that is
     /// higher.
     pub replication_factor: Option<usize>,
@@ -91,7 +91,7 @@ impl MirrorSettings {
             source.files.get(path).cloned().ok_or_else(missing)
         };
         let security =
-            OutgoingSecurity::of_command(&ClientSettings::of(&aws_iam::without_login(&source.settings))?, &shipped)?;
+            OutgoingSecurity::of_command(&ClientSettings::of(&aws_iam::without_iam_sasl(&source.settings))?, &shipped)?;
         if let Some(key) =
             ["sasl.aws.credentials.file", "sasl.aws.credentials.endpoint"].iter().find(|it| !values.text(it).is_empty())
         {
@@ -110,7 +110,7 @@ impl MirrorSettings {
             );
         }
         let choice = |what: &str| {
-            NameChoice::new(what, &values.list(&format!("{what}.include")), &values.list(&format!("{what}.exclude")))
+            NameSelector::new(what, &values.list(&format!("{what}.include")), &values.list(&format!("{what}.exclude")))
         };
         let client_id = values.text("client.id");
         let wait_ms = values.number("fetch.wait.max.ms", 60_000)?;
@@ -122,7 +122,7 @@ impl MirrorSettings {
             client_id: if client_id.is_empty() { format!("ottla-mirror-{mirror}") } else { client_id.to_owned() },
             topics: choice("topics")?,
             groups: choice("groups")?,
-            acls: AclChoice::new(&values.list("acls.include"), &values.list("acls.exclude"))?,
+            acls: AclSelector::new(&values.list("acls.include"), &values.list("acls.exclude"))?,
             users: Some(choice("users")?).filter(|_| values.text("users.exclude") != ".*"),
             erasures: choice("erasures")?,
             erasures_text: format!("{} {}", values.text("erasures.include"), values.text("erasures.exclude")),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 
-use crate::link::{MirrorLink, MirrorParts};
+use crate::link::{MirrorDependencies, MirrorLink};
 use ottla_admin::mirrors::MembershipRequest;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, KafkaUuid, LeaderEpoch, PartitionIndex, TopicId};
@@ -16,12 +16,12 @@ use ottla_metadata::MirroredTopic;
 pub struct SourceView {
     pub cluster_id: String,
     pub brokers: BTreeMap<i32, BrokerAddress>,
-    pub topics: BTreeMap<String, Result<ViewedTopic, ErrorCode>>,
+    pub topics: BTreeMap<String, Result<SourceTopicView, ErrorCode>>,
 }
 
 /// A topic of the source.
 #[derive(Debug)]
-pub struct ViewedTopic {
+pub struct SourceTopicView {
     /// The topic ID, or zero if the source has none for this topic.
     pub id: TopicId,
     pub is_internal: bool,
@@ -41,7 +41,8 @@ impl SourceView {
             let address = Address { host: broker.host.to_string(), port: u16::try_from(broker.port).unwrap_or(0) };
             (broker.node_id.0, BrokerAddress { id: Some(BrokerId(broker.node_id.0)), address })
         });
-        let topics = response.topics.iter().filter_map(|topic| Some((topic.name.as_ref()?.to_string(), viewed(topic))));
+        let topics =
+            response.topics.iter().filter_map(|topic| Some((topic.name.as_ref()?.to_string(), topic_view(topic))));
         let cluster_id = response.cluster_id.as_deref().unwrap_or_default().to_owned();
         Ok(SourceView { cluster_id, brokers: brokers.collect(), topics: topics.collect() })
     }
@@ -59,7 +60,7 @@ impl SourceView {
 
     /// Fails if the view describes this cluster itself. The cluster ID is not enough to tell, because a container image
     /// or Helm chart can give many clusters the same ID.
-    pub async fn check_other_cluster(&self, parts: &MirrorParts, source: &KafkaClient) -> Result<(), String> {
+    pub async fn check_other_cluster(&self, parts: &MirrorDependencies, source: &KafkaClient) -> Result<(), String> {
         if self.cluster_id != parts.metadata.image().cluster_id.to_string() {
             return Ok(());
         }
@@ -71,7 +72,7 @@ impl SourceView {
     }
 
     /// Returns the source topic that `note` refers to, or the reason why it is not in this view.
-    pub fn original(&self, name: &str, note: &MirroredTopic) -> Result<&ViewedTopic, ErrorCode> {
+    pub fn original(&self, name: &str, note: &MirroredTopic) -> Result<&SourceTopicView, ErrorCode> {
         let topic = self.topics.get(name).ok_or(ErrorCode::UnknownTopicOrPartition)?.as_ref().map_err(|code| *code)?;
         let is_other = note.source_id != 0 && !topic.id.is_zero() && topic.id.0 != note.source_id;
         if is_other { Err(ErrorCode::InconsistentTopicId) } else { Ok(topic) }
@@ -84,13 +85,13 @@ impl SourceView {
     }
 
     /// The leader of a partition, and its epoch.
-    pub fn leader(&self, topic: &ViewedTopic, index: PartitionIndex) -> Option<(&BrokerAddress, LeaderEpoch)> {
+    pub fn leader(&self, topic: &SourceTopicView, index: PartitionIndex) -> Option<(&BrokerAddress, LeaderEpoch)> {
         let (leader, epoch) = topic.partitions.get(usize::try_from(index).ok()?)?;
         Some((self.brokers.get(leader)?, *epoch))
     }
 }
 
-fn viewed(topic: &MetadataResponseTopic) -> Result<ViewedTopic, ErrorCode> {
+fn topic_view(topic: &MetadataResponseTopic) -> Result<SourceTopicView, ErrorCode> {
     match ErrorCode::from_code(topic.error_code) {
         ErrorCode::None | ErrorCode::ReplicaNotAvailable if !topic.partitions.is_empty() => {}
         ErrorCode::None => return Err(ErrorCode::LeaderNotAvailable),
@@ -103,5 +104,11 @@ fn viewed(topic: &MetadataResponseTopic) -> Result<ViewedTopic, ErrorCode> {
     }
     let factor = topic.partitions.iter().map(|told| told.replica_nodes.len()).min().unwrap_or(1);
     let brokers = topic.partitions.iter().flat_map(|told| &told.replica_nodes).map(|id| id.0).collect();
-    Ok(ViewedTopic { id: KafkaUuid::from(topic.topic_id), is_internal: topic.is_internal, factor, brokers, partitions })
+    Ok(SourceTopicView {
+        id: KafkaUuid::from(topic.topic_id),
+        is_internal: topic.is_internal,
+        factor,
+        brokers,
+        partitions,
+    })
 }

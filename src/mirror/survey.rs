@@ -91,7 +91,7 @@ impl SourceSurvey {
     }
 
     /// True if at least two brokers have responded, or the source's only broker has.
-    pub fn is_corroborated(&self) -> bool {
+    pub fn is_confirmed(&self) -> bool {
         self.views().count() >= self.0.len().clamp(1, 2)
     }
 
@@ -114,7 +114,7 @@ impl SourceSurvey {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::source::ViewedTopic;
+    use crate::source::SourceTopicView;
     use ottla_base::ids::KafkaUuid;
     use ottla_client::Address;
 
@@ -122,7 +122,7 @@ mod tests {
     fn view(epoch: LeaderEpoch) -> SourceView {
         let brokers = [0, 1].into();
         let partitions = vec![(0, epoch)];
-        let topic = ViewedTopic { id: KafkaUuid(0), is_internal: false, factor: 2, brokers, partitions };
+        let topic = SourceTopicView { id: KafkaUuid(0), is_internal: false, factor: 2, brokers, partitions };
         SourceView { topics: [("orders".into(), Ok(topic))].into(), ..SourceView::default() }
     }
 
@@ -158,10 +158,10 @@ mod tests {
 
     #[test]
     fn one_of_several_brokers_corroborates_nothing() {
-        assert!(survey(&[Some(1)]).is_corroborated());
-        assert!(survey(&[Some(1), None, Some(1)]).is_corroborated());
-        assert!(!survey(&[Some(1), None, None]).is_corroborated());
-        assert!(!survey(&[]).is_corroborated());
+        assert!(survey(&[Some(1)]).is_confirmed());
+        assert!(survey(&[Some(1), None, Some(1)]).is_confirmed());
+        assert!(!survey(&[Some(1), None, None]).is_confirmed());
+        assert!(!survey(&[]).is_confirmed());
     }
 
     #[test]

@@ -15,7 +15,7 @@ pub fn collect(image: &ClusterImage) {
     let mut offline = 0;
     for OfflinePartition { topic, index, partition } in cluster::offline_partitions(image) {
         if offline < OFFLINE_PARTITIONS_MAX {
-            let why = cluster::why_offline(image, partition);
+            let why = cluster::offline_reason(image, partition);
             set(&table::OFFLINE_PARTITION, &[topic, &index.to_string(), &why], 1.0);
         }
         offline += 1;

@@ -27,7 +27,7 @@ use ottla_metadata::removed_incarnation;
 use ottla_metadata::{ClusterImage, PartitionRegistration, Topic};
 use ottla_metrics as table;
 use ottla_network::Stats;
-use ottla_partitions::{DiskCare, LogOffsets, Partition};
+use ottla_partitions::{DiskMaintenance, LogOffsets, Partition};
 
 /// Kafka's broker states (`BrokerState`).
 pub mod broker_state {
@@ -65,7 +65,7 @@ pub struct ServiceSeries {
 
 /// Counter totals for one topic or for the whole broker.
 #[derive(Default, Clone, Copy)]
-struct Sums {
+struct CounterTotals {
     messages_in: u64,
     bytes_in: u64,
     bytes_out: u64,
@@ -120,7 +120,7 @@ impl Collector {
             self.quotas();
             self.groups(&groups);
             group_series::collect(self.progress(&image, &groups).iter().chain(&shared));
-            group_series::collect_times(&lag_times);
+            group_series::collect_time_lags(&lag_times);
             share_groups::collect(&self.services);
             delay_series::collect(&self.services);
             mirror_series::collect(&self.services);
@@ -158,7 +158,7 @@ impl Collector {
         if services.config.load().has_role("broker") && is_fenced() {
             return Some("fenced: the controller has received no heartbeat within broker.session.timeout.ms".into());
         }
-        match (services.partitions.log_dirs().offline(), DiskCare(&services.partitions).stalled()) {
+        match (services.partitions.log_dirs().offline(), DiskMaintenance(&services.partitions).stalled()) {
             ((offline, all), _) if offline == all => Some(format!("all data directories ({offline}) are offline")),
             (_, (stalled, online)) if stalled >= online => Some("disk I/O is stalled in every data directory".into()),
             _ => None,
@@ -208,7 +208,7 @@ impl Collector {
             voters.iter().for_each(|voter| set(metric, &[&voter.to_string()], 1.0));
         }
         flag(&table::CAUGHT_UP, &[], self.not_caught_up().is_none());
-        flag(&table::MAY_STOP, &[], self.health.seemed_free_to_stop());
+        flag(&table::MAY_STOP, &[], self.health.was_safe_to_stop());
         set(&table::CATCH_UP_LAG, &[], self.health.records_behind() as f64);
     }
 
@@ -250,7 +250,7 @@ impl Collector {
     }
 
     fn partitions(&self, image: &ClusterImage) {
-        let mut topics: BTreeMap<&str, Sums> = BTreeMap::new();
+        let mut topics: BTreeMap<&str, CounterTotals> = BTreeMap::new();
         let hosted = self.services.partitions.all();
         let mut led = 0;
         let mut offline = 0;
@@ -278,7 +278,7 @@ impl Collector {
             }
             log_gauges(partition);
         }
-        let mut all = Sums::default();
+        let mut all = CounterTotals::default();
         for (topic, sums) in &topics {
             topic_counters(sums, &[topic]);
             all.add(sums);
@@ -444,7 +444,7 @@ impl Collector {
 
     fn process(&self) {
         set(&table::BUILD, &[version::VERSION, version::commit()], 1.0);
-        let traffic = system::disk_traffic();
+        let traffic = system::disk_io_stats();
         for (metric, value) in [
             (&table::MEMORY, system::resident_bytes().map(|bytes| bytes as f64)),
             (&table::CPU, system::cpu_seconds()),
@@ -465,10 +465,10 @@ fn id_of(image: &ClusterImage, topic: &str, partition: PartitionIndex) -> Option
     Some(TopicIdPartition { topic: image.topics.by_name(topic)?.id, partition })
 }
 
-fn add(sums: &mut Sums, partition: &Partition) {
+fn add(sums: &mut CounterTotals, partition: &Partition) {
     let read = |counter: &std::sync::atomic::AtomicU64| counter.load(Ordering::Relaxed);
     let meters = &partition.meters;
-    sums.add(&Sums {
+    sums.add(&CounterTotals {
         messages_in: read(&meters.messages_in),
         bytes_in: read(&meters.bytes_in),
         bytes_out: read(&meters.bytes_out),
@@ -480,8 +480,8 @@ fn add(sums: &mut Sums, partition: &Partition) {
     });
 }
 
-impl Sums {
-    fn add(&mut self, other: &Sums) {
+impl CounterTotals {
+    fn add(&mut self, other: &CounterTotals) {
         self.messages_in += other.messages_in;
         self.bytes_in += other.bytes_in;
         self.bytes_out += other.bytes_out;
@@ -493,7 +493,7 @@ impl Sums {
     }
 }
 
-fn topic_counters(sums: &Sums, labels: &[&str]) {
+fn topic_counters(sums: &CounterTotals, labels: &[&str]) {
     set(&table::MESSAGES_IN, labels, sums.messages_in as f64);
     set(&table::BYTES_IN, labels, sums.bytes_in as f64);
     set(&table::BYTES_OUT, labels, sums.bytes_out as f64);

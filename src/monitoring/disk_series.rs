@@ -3,12 +3,12 @@
 use crate::series::set;
 use ottla_api::Services;
 use ottla_base::env::recorded_panics;
-use ottla_base::log_queue::log_output_figures;
+use ottla_base::log_queue::log_output_stats;
 use ottla_metrics as table;
-use ottla_partitions::{DirectorySpace, DiskCare};
+use ottla_partitions::{DirectorySpace, DiskMaintenance};
 
 pub(crate) fn collect(services: &Services) {
-    let care = DiskCare(&services.partitions);
+    let care = DiskMaintenance(&services.partitions);
     let report = care.report();
     let counters = care.counters();
     let unrepairable = report.replicas.iter().filter(|replica| replica.failure.is_some()).count();
@@ -24,11 +24,11 @@ pub(crate) fn collect(services: &Services) {
         (&table::SCRUBBED_BYTES, counters.scrubbed_bytes),
         (&table::SCRUB_PASSES, counters.scrub_passes),
         (&table::PANICS, recorded_panics().map_or(0, |panics| panics.count)),
-        (&table::DROPPED_LOG_LINES, log_output_figures().dropped_lines),
+        (&table::DROPPED_LOG_LINES, log_output_stats().dropped_lines),
     ] {
         set(metric, &[], value as f64);
     }
-    for DirectorySpace { path, free_bytes, total_bytes, reserve_bytes } in care.spaces() {
+    for DirectorySpace { path, free_bytes, total_bytes, reserve_bytes } in care.disk_usage() {
         let labels: &[&str] = &[&path.to_string_lossy()];
         set(&table::DIRECTORY_FREE, labels, free_bytes as f64);
         set(&table::DIRECTORY_TOTAL, labels, total_bytes as f64);
@@ -42,5 +42,5 @@ pub(crate) fn collect(services: &Services) {
     for (class, waited) in ["consumer", "reclaim", "optional"].into_iter().zip(&layout.waited[1..]) {
         set(&table::STORAGE_IO_WAIT, &[class], waited.as_millis() as f64);
     }
-    set(&table::OLDEST_IO, &[], care.oldest_io().as_secs_f64());
+    set(&table::OLDEST_IO, &[], care.oldest_io_age().as_secs_f64());
 }

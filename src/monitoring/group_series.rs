@@ -23,7 +23,7 @@ pub struct GroupProgress {
 }
 
 /// Sets the time lag of groups, and the partitions in which they are stalled.
-pub fn collect_times(lags: &[GroupTopicLag]) {
+pub fn collect_time_lags(lags: &[GroupTopicLag]) {
     for GroupTopicLag { group, topic, time_ms, stalled, .. } in lags {
         if let Some(time_ms) = time_ms {
             set(&table::GROUP_LAG_SECONDS, &[group, topic], *time_ms as f64 / 1000.0);

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use ottla_admin::nodes::{HISTORY_POINTS_MAX, HISTORY_STEP_MS, HistoryPoint};
 use ottla_base::ids::WallMillis;
-use ottla_metrics::HistogramReading;
+use ottla_metrics::HistogramSnapshot;
 use ottla_partitions::TrafficCounts;
 
 /// A node's counters since startup.
@@ -17,8 +17,8 @@ pub(crate) struct NodeCounters {
     pub uptime: Duration,
     pub requests: u64,
     pub errors: u64,
-    pub produce_times: HistogramReading,
-    pub sync_times: HistogramReading,
+    pub produce_times: HistogramSnapshot,
+    pub sync_times: HistogramSnapshot,
 }
 
 #[derive(Default)]
@@ -58,7 +58,7 @@ impl NodeHistory {
 
 /// A quantile of the durations recorded between two snapshots. As in Prometheus, durations are assumed to be evenly
 /// distributed within a bucket.
-fn quantile_ms(before: &HistogramReading, now: &HistogramReading, quantile: f64) -> f32 {
+fn quantile_ms(before: &HistogramSnapshot, now: &HistogramSnapshot, quantile: f64) -> f32 {
     let rank = now.count().saturating_sub(before.count()) as f64 * quantile;
     let mut lower_s = 0.0;
     let mut below = 0.0;
@@ -104,6 +104,6 @@ mod tests {
         (0..10).for_each(|_| times.note(Duration::from_millis(7)));
         assert_eq!(quantile_ms(&before, &times.read(), 0.5), 7.5);
         assert_eq!(quantile_ms(&before, &before, 0.99), 0.0);
-        assert_eq!(quantile_ms(&HistogramReading::default(), &before, 0.99), 10_000.0);
+        assert_eq!(quantile_ms(&HistogramSnapshot::default(), &before, 0.99), 10_000.0);
     }
 }

@@ -6,13 +6,13 @@ use ottla_base::memory::{acl_bytes, sorting_bytes};
 use ottla_metadata::{memory_of_acls, memory_of_groups};
 use ottla_metrics as table;
 use ottla_network::Stats;
-use ottla_partitions::DiskCare;
+use ottla_partitions::DiskMaintenance;
 
 pub(super) fn collect(services: &Services, network: &Stats) {
     let memory = services.env.memory();
     let storage = services.partitions.log_dirs().memory();
     let shares = memory.shares();
-    let held_bytes = DiskCare(&services.partitions).layout().held_bytes;
+    let held_bytes = DiskMaintenance(&services.partitions).layout().held_bytes;
     set(&table::MEMORY_LIMIT, &[], shares.limit_bytes as f64);
     set(&table::MEMORY_WAITING, &[], (memory.consumers.waiting() + memory.followers.waiting()) as f64);
     let image = services.metadata.image();

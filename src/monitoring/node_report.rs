@@ -14,7 +14,7 @@ use ottla_base::system;
 
 const PRODUCE: i16 = 0;
 /// Even a response without the history includes a few points, so that all nodes of a cluster have one point in common.
-const POINTS_AT_LEAST: usize = 4;
+const POINTS_MIN: usize = 4;
 
 impl Collector {
     /// Registers this collector to respond to status requests for its node, for as long as the collector exists.
@@ -30,7 +30,7 @@ impl Collector {
 
     /// Adds a point to the history at every ten-second boundary of the wall clock, as the other nodes do. Never
     /// returns.
-    pub async fn keep_history(self: Arc<Self>) {
+    pub async fn record_history(self: Arc<Self>) {
         let env = &self.services.env;
         loop {
             let wait_ms = HISTORY_STEP_MS - env.wall_ms().rem_euclid(HISTORY_STEP_MS);
@@ -51,7 +51,7 @@ impl Collector {
 
     async fn report(self: Arc<Self>, requested: NodeStatusRequest) -> NodeReport {
         let disks = self.disks().await;
-        let history = self.history.lock().newest(if requested.with_history { usize::MAX } else { POINTS_AT_LEAST });
+        let history = self.history.lock().newest(if requested.with_history { usize::MAX } else { POINTS_MIN });
         let env = self.services.env.clone();
         // If the image has changed, this scans all partitions.
         let report = env.blocking(move || NodeReport {
@@ -72,7 +72,7 @@ impl Collector {
             solution: finding.condition.solution.into(),
             is_critical: finding.condition.alert.2 == "critical",
         });
-        let restart = self.health.last_verdict_on_stop();
+        let restart = self.health.last_stop_check();
         NodeDiagnostics {
             version: env!("CARGO_PKG_VERSION").into(),
             is_controller: self.services.config.load().has_role("controller"),

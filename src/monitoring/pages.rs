@@ -9,7 +9,7 @@ use crate::collect::Collector;
 use ottla_web::{PlainRequest, WebResponse, WebRoute, route_of};
 
 /// The HTTP status of a failed health check.
-const NO: u16 = 503;
+const UNHEALTHY_STATUS: u16 = 503;
 const PLAIN_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 enum HealthPage {
@@ -51,21 +51,21 @@ async fn metrics(collector: Arc<Collector>) -> WebResponse {
 fn ready(collector: &Collector) -> WebResponse {
     match collector.not_ready() {
         None => text(200, format!("ready\n{}{}", collector.disk_problems(), collector.health.problems())),
-        Some(reason) => text(NO, format!("not ready: {reason}\n{}", collector.health.conditions())),
+        Some(reason) => text(UNHEALTHY_STATUS, format!("not ready: {reason}\n{}", collector.health.conditions())),
     }
 }
 
 fn caught_up(collector: &Collector) -> WebResponse {
     match collector.not_caught_up() {
         None => text(200, "caught up\n"),
-        Some(reason) => text(NO, format!("not caught up: {reason}\n{}", collector.health.conditions())),
+        Some(reason) => text(UNHEALTHY_STATUS, format!("not caught up: {reason}\n{}", collector.health.conditions())),
     }
 }
 
 async fn may_stop(collector: &Collector) -> WebResponse {
     match collector.health.may_stop().await {
         Ok(costs) => text(200, lines("may stop", &costs)),
-        Err(reasons) => text(NO, lines("must not stop", &reasons)),
+        Err(reasons) => text(UNHEALTHY_STATUS, lines("must not stop", &reasons)),
     }
 }
 

@@ -11,10 +11,10 @@ use std::ops::Range;
 
 use metrics_exporter_prometheus::formatting::{write_help_line, write_type_line};
 
-use ottla_metrics::{HistogramReading, Metric, MetricKind};
+use ottla_metrics::{HistogramSnapshot, Metric, MetricKind};
 
 /// A page's text is generated in chunks of about this size while it is being sent.
-const PART_BYTES: usize = 128 << 10;
+const CHUNK_BYTES: usize = 128 << 10;
 
 thread_local! {
     /// The page that [`collect`] is filling on this thread.
@@ -67,7 +67,7 @@ pub(super) fn flag(metric: &Metric, labels: &[&str], holds: bool) {
 
 /// Renders a histogram. Each snapshot comes with the value of the metric's label, if the metric has one. These values
 /// are names defined in Ottla's code and need no escaping.
-pub(super) fn histogram(metric: &Metric, readings: impl Iterator<Item = (&'static str, HistogramReading)>) -> String {
+pub(super) fn histogram(metric: &Metric, readings: impl Iterator<Item = (&'static str, HistogramSnapshot)>) -> String {
     let Metric { name, help, .. } = metric;
     let mut page = format!("# HELP {name} {help}\n# TYPE {name} histogram\n");
     for (value, reading) in readings {
@@ -143,13 +143,13 @@ impl Iterator for SeriesPage {
 
     fn next(&mut self) -> Option<String> {
         let mut part = String::new();
-        while part.len() < PART_BYTES
+        while part.len() < CHUNK_BYTES
             && let Some(mut first) = self.families.first_entry()
         {
             let name = *first.key();
             let family = first.get_mut();
             part.push_str(&std::mem::take(&mut family.head));
-            while part.len() < PART_BYTES
+            while part.len() < CHUNK_BYTES
                 && let Some((labels, value)) = family.series.pop_front()
             {
                 part.extend([name, part_of(&self.text, &self.labels[labels as usize])]);
@@ -221,7 +221,7 @@ mod tests {
                 set(&table::GROUP_OFFSET_SUM, &[group, "t"], 7.0);
             }
         });
-        assert!(page.len() > 4 * PART_BYTES && page.lines().filter(|line| line.starts_with('#')).count() == 4);
+        assert!(page.len() > 4 * CHUNK_BYTES && page.lines().filter(|line| line.starts_with('#')).count() == 4);
         for name in [table::GROUP_LAG_SUM.name, table::GROUP_OFFSET_SUM.name] {
             let expected = groups.iter().map(|group| format!(r#"{{consumergroup="{group}",topic="t"}} 7"#));
             assert!(page.lines().filter_map(|line| line.strip_prefix(name)).eq(expected), "{name}");

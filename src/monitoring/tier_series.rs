@@ -6,12 +6,13 @@
 
 use super::series::set;
 use ottla_admin::tier::{TierMode, TierSizes};
-use ottla_api::{LedTierTopic, Services, survey_bucket, survey_tier};
+use ottla_api::{LeaderTierTopic, Services, summarize_bucket, summarize_tier};
 use ottla_metadata::ClusterImage;
 use ottla_metrics as table;
-use ottla_tier_format::{TierCounts, TierWork};
+use ottla_tier_format::{TierCounts, TierOperation};
 
-const COUNTED: [TierWork; 4] = [TierWork::Copy, TierWork::Fetch, TierWork::Delete, TierWork::Start];
+const COUNTED: [TierOperation; 4] =
+    [TierOperation::Copy, TierOperation::Fetch, TierOperation::Delete, TierOperation::Start];
 
 pub fn collect(services: &Services, image: &ClusterImage) {
     let Some(tier) = services.partitions.replication().tier() else { return };
@@ -19,7 +20,7 @@ pub fn collect(services: &Services, image: &ClusterImage) {
     for work in COUNTED {
         counters(work, &[], meters.total(work));
     }
-    let mut topics = survey_tier(services, None);
+    let mut topics = summarize_tier(services, None);
     topics.retain(|topic| !matches!(topic.facts.mode, TierMode::Off | TierMode::Copied));
     gauges(&[], &topics);
     topics.iter().for_each(|topic| gauges(&[&topic.name], std::slice::from_ref(topic)));
@@ -38,15 +39,17 @@ pub fn collect(services: &Services, image: &ClusterImage) {
     }
     set(&table::TIER_FAILED, &[], sent.failed as f64);
     if image.brokers.iter().filter(|broker| !broker.fenced).map(|broker| broker.id).min() == Some(services.node) {
-        whole_bucket(services, image);
+        bucket_gauges(services, image);
     }
 }
 
-fn counters(work: TierWork, labels: &[&str], counts: TierCounts) {
+fn counters(work: TierOperation, labels: &[&str], counts: TierCounts) {
     let (requests, errors, bytes) = match work {
-        TierWork::Copy => (&table::TIER_COPY_REQUESTS, &table::TIER_COPY_ERRORS, Some(&table::TIER_COPY_BYTES)),
-        TierWork::Fetch => (&table::TIER_FETCH_REQUESTS, &table::TIER_FETCH_ERRORS, Some(&table::TIER_FETCH_BYTES)),
-        TierWork::Start => (&table::TIER_START_REQUESTS, &table::TIER_START_ERRORS, None),
+        TierOperation::Copy => (&table::TIER_COPY_REQUESTS, &table::TIER_COPY_ERRORS, Some(&table::TIER_COPY_BYTES)),
+        TierOperation::Fetch => {
+            (&table::TIER_FETCH_REQUESTS, &table::TIER_FETCH_ERRORS, Some(&table::TIER_FETCH_BYTES))
+        }
+        TierOperation::Start => (&table::TIER_START_REQUESTS, &table::TIER_START_ERRORS, None),
         _ => (&table::TIER_DELETE_REQUESTS, &table::TIER_DELETE_ERRORS, None),
     };
     set(requests, labels, counts.requests as f64);
@@ -54,7 +57,7 @@ fn counters(work: TierWork, labels: &[&str], counts: TierCounts) {
     bytes.into_iter().for_each(|bytes| set(bytes, labels, counts.bytes as f64));
 }
 
-fn gauges(labels: &[&str], topics: &[LedTierTopic]) {
+fn gauges(labels: &[&str], topics: &[LeaderTierTopic]) {
     let mut sizes = TierSizes::default();
     topics.iter().for_each(|topic| sizes.add(&topic.facts.sizes));
     set(&table::TIER_SIZE, labels, sizes.tier_bytes as f64);
@@ -64,8 +67,8 @@ fn gauges(labels: &[&str], topics: &[LedTierTopic]) {
     set(&table::TIER_LAG_SEGMENTS, labels, topics.iter().map(|topic| topic.lag_chunks).sum::<u64>() as f64);
 }
 
-fn whole_bucket(services: &Services, image: &ClusterImage) {
-    let Some(bucket) = survey_bucket(services) else { return };
+fn bucket_gauges(services: &Services, image: &ClusterImage) {
+    let Some(bucket) = summarize_bucket(services) else { return };
     set(&table::TIER_OBJECTS, &[], bucket.objects as f64);
     set(&table::TIER_STORED, &[], bucket.bytes as f64);
     set(&table::TIER_DEAD, &[], bucket.dead_bytes as f64);

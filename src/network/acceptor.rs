@@ -63,7 +63,7 @@ impl Acceptor {
                     env.sleep(ACCEPT_RETRY).await;
                 }
             }
-            if burst.must_make_way(env.now()) {
+            if burst.should_yield(env.now()) {
                 env.make_way().await;
             }
             burst.note(ACCEPT_WORK, env.now());
@@ -120,7 +120,7 @@ impl Acceptor {
             let header = tokio::select! {
                 biased;
                 () = connection::reached(&mut phase, NetworkPhase::Draining) => return,
-                () = used.must_close() => return,
+                () = used.await_eviction() => return,
                 header = acceptor.shared.env.timeout(HEADER_TIMEOUT, read_proxy_header(&mut stream.stream)) => header,
             };
             drop(slot);
@@ -142,7 +142,7 @@ impl Acceptor {
             self.bound.name,
             proxy.ip().to_canonical()
         );
-        if let Some(left_out) = self.shared.rejection_lines.admit(self.shared.env.now()) {
+        if let Some(left_out) = self.shared.rejection_log_limit.admit(self.shared.env.now()) {
             tracing::info!(peer = %proxy, left_out, "connection closed: {reason}");
         }
         self.shared.refusals.note_connection(proxy.ip().to_canonical(), "WRONG_PROTOCOL", || reason);
@@ -159,7 +159,7 @@ impl Acceptor {
         let Some(slot) = self.shared.slots.take(&self.bound.name, address, limit) else {
             self.stats.refused.add(1);
             let listener = &*self.bound.name;
-            if let Some(left_out) = self.shared.rejection_lines.admit(self.shared.env.now()) {
+            if let Some(left_out) = self.shared.rejection_log_limit.admit(self.shared.env.now()) {
                 tracing::info!(
                     listener, %peer, limit, left_out,
                     "connection rejected: address already has the configured maximum number of connections"

@@ -23,8 +23,8 @@ use ottla_wire::frame::SMALL_FRAME_BYTES;
 
 /// How long a client may hold memory for which other requests wait, without sending or receiving.
 pub(super) const HOLDING_TIMEOUT: Duration = Duration::from_secs(30);
-/// The loans of requests that are being handled may total `limit / LENT_SHARE`.
-const LENT_SHARE: usize = 4;
+/// The loans of requests that are being handled may total `limit / LOAN_LIMIT_DIVISOR`.
+const LOAN_LIMIT_DIVISOR: usize = 4;
 
 /// The request memory of all connections (`queued.max.request.bytes`). Cheap to clone: clones share one budget.
 #[derive(Clone, Debug)]
@@ -53,7 +53,7 @@ pub(super) struct HandledLoan {
 }
 
 /// The bytes charged to the budget for one request.
-pub struct Charge {
+pub struct MemoryCharge {
     budget: Budget,
     bytes: usize,
     overdraft: Option<OwnedSemaphorePermit>,
@@ -79,7 +79,7 @@ impl Budget {
     pub(super) async fn may_lend(&self) {
         loop {
             let repaid = self.0.repaid.notified();
-            if self.0.lent.load(Ordering::Acquire) <= self.0.limit / LENT_SHARE {
+            if self.0.lent.load(Ordering::Acquire) <= self.0.limit / LOAN_LIMIT_DIVISOR {
                 return;
             }
             repaid.await;
@@ -97,12 +97,12 @@ impl Budget {
     }
 
     /// A charge of zero bytes.
-    pub fn charge(&self) -> Charge {
-        Charge { budget: self.clone(), bytes: 0, overdraft: None, loan: None }
+    pub fn charge(&self) -> MemoryCharge {
+        MemoryCharge { budget: self.clone(), bytes: 0, overdraft: None, loan: None }
     }
 }
 
-impl Charge {
+impl MemoryCharge {
     /// Raises the charge to `bytes` without waiting.
     pub fn raise_to(&mut self, bytes: usize) {
         let more = bytes.saturating_sub(self.bytes);
@@ -190,7 +190,7 @@ impl Drop for HandledLoan {
     }
 }
 
-impl Drop for Charge {
+impl Drop for MemoryCharge {
     fn drop(&mut self) {
         self.lower_to(0);
     }

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 /// The amount of work after which the worker yields.
 const WORK_MAX: Duration = Duration::from_micros(120);
 /// An idle period longer than this ends a burst.
-const BREAK: Duration = Duration::from_millis(1);
+const IDLE_GAP: Duration = Duration::from_millis(1);
 
 /// The duration of the work in the current burst, and when its last step ended.
 #[derive(Default)]
@@ -20,8 +20,8 @@ pub(super) struct Burst(Option<(Duration, Instant)>);
 
 impl Burst {
     /// Call it before more work. True if the worker should yield first, which ends the burst.
-    pub(super) fn must_make_way(&mut self, now: Instant) -> bool {
-        self.0.take_if(|(_, ended)| now - *ended > BREAK);
+    pub(super) fn should_yield(&mut self, now: Instant) -> bool {
+        self.0.take_if(|(_, ended)| now - *ended > IDLE_GAP);
         self.0.take_if(|(work, _)| *work >= WORK_MAX).is_some()
     }
 
@@ -38,12 +38,14 @@ mod tests {
 
     #[test]
     fn only_work_without_a_break_makes_way() {
-        for (work, gap, expected) in [(WORK_MAX / 10, BREAK, 9), (5 * BREAK, BREAK, 99), (WORK_MAX, 2 * BREAK, 0)] {
+        for (work, gap, expected) in
+            [(WORK_MAX / 10, IDLE_GAP, 9), (5 * IDLE_GAP, IDLE_GAP, 99), (WORK_MAX, 2 * IDLE_GAP, 0)]
+        {
             let mut burst = Burst::default();
             let mut now = Env::real().now();
             let mut made_way = 0;
             for _ in 0..100 {
-                made_way += u32::from(burst.must_make_way(now));
+                made_way += u32::from(burst.should_yield(now));
                 burst.note(work, now + work);
                 now += work + gap;
             }

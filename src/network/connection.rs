@@ -16,20 +16,20 @@ use bytes::Bytes;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::budget::{Budget, Charge, HOLDING_TIMEOUT};
+use super::budget::{Budget, HOLDING_TIMEOUT, MemoryCharge};
 use super::limits::NetworkLimits;
 use super::opening::LOGIN_TIMEOUT;
-use super::rare_event::rare;
+use super::rare_event::poll_on_wake;
 use super::replies::{PendingReply, PendingResponse, ReplyQueue};
 use super::response_writer::ResponseWriter;
-use super::slots::LastUse;
+use super::slots::ConnectionActivity;
 use super::state::{NetworkPhase, NetworkState};
 use super::stats::ListenerStats;
 use super::stream::SharedStream;
 use ottla_api::context::{Connection, take_retained_bytes};
 use ottla_api::dispatch::DispatchOutcome;
 use ottla_base::env::{ReusedTimer, deferring};
-use ottla_wire::frame::{FrameBuffer, FrameRefused, SMALL_FRAME_BYTES, WINDOW_BYTES_MAX};
+use ottla_wire::frame::{FrameBuffer, InvalidFrameSize, SMALL_FRAME_BYTES, WINDOW_BYTES_MAX};
 
 /// The timeout for receiving the one frame that may exceed the budget.
 const OVERDRAWN_FRAME_TIMEOUT: Duration = Duration::from_secs(30);
@@ -61,7 +61,7 @@ pub(super) async fn serve(
     shared: Arc<NetworkState>,
     stream: SharedStream,
     connection: Arc<Connection>,
-    used: Arc<LastUse>,
+    used: Arc<ConnectionActivity>,
 ) {
     let stream = Arc::new(stream);
     let stats = &stream.stats;
@@ -92,8 +92,8 @@ pub(super) async fn serve(
     });
     tokio::select! {
         biased;
-        () = rare(reached(&mut phase, NetworkPhase::Closed)) => {}
-        () = rare(used.must_close()) => {
+        () = poll_on_wake(reached(&mut phase, NetworkPhase::Closed)) => {}
+        () = poll_on_wake(used.await_eviction()) => {
             let Connection { id, peer, .. } = &*connection;
             tracing::info!(connection = id, %peer, "connection closed: max.connections exceeded");
         }
@@ -112,14 +112,14 @@ struct RequestReader<'a> {
     connection: &'a Arc<Connection>,
     stats: &'a ListenerStats,
     backlog: &'a ReplyQueue,
-    used: &'a LastUse,
+    used: &'a ConnectionActivity,
     accepted: Instant,
     /// True after the first authentication, and always without SASL. Re-authentication is not subject to the shorter
     /// authentication timeout.
     is_open: bool,
     stream: &'a SharedStream,
     buffer: FrameBuffer,
-    /// See [`Charge::loan`].
+    /// See [`MemoryCharge::loan`].
     loan_token: Arc<()>,
     timer: ReusedTimer,
 }
@@ -127,7 +127,7 @@ struct RequestReader<'a> {
 impl RequestReader<'_> {
     async fn run(mut self) -> ReadEnd {
         let mut phase = self.shared.phase.subscribe();
-        let mut draining = pin!(rare(reached(&mut phase, NetworkPhase::Draining)));
+        let mut draining = pin!(poll_on_wake(reached(&mut phase, NetworkPhase::Draining)));
         loop {
             if self.is_throttled() && !self.throttle_ended(&mut draining).await {
                 return ReadEnd::Done;
@@ -184,9 +184,9 @@ impl RequestReader<'_> {
     }
 
     /// Reads until a frame is complete.
-    async fn next_frame(&mut self) -> Result<(Bytes, Charge), ReadEnd> {
+    async fn next_frame(&mut self) -> Result<(Bytes, MemoryCharge), ReadEnd> {
         let NetworkLimits { frame_bytes_max, login_bytes_max, idle_max, .. } = **self.shared.limits.load();
-        let mut charge: Option<Charge> = None;
+        let mut charge: Option<MemoryCharge> = None;
         // Read windows are not charged to the budget, so they are kept small if all connections' windows together would
         // exceed it.
         if self.stats.open.value() as usize * WINDOW_BYTES_MAX > self.shared.budget.limit() {
@@ -215,12 +215,12 @@ impl RequestReader<'_> {
             let growth = if is_unknown { SMALL_FRAME_BYTES } else { self.buffer.growth() };
             if self.buffer.is_big()
                 && let Some(api_key) = self.buffer.api_key()
-                && let Some(timeout) = self.charge_piece(api_key, growth, &mut charge).await
+                && let Some(timeout) = self.charge_chunk(api_key, growth, &mut charge).await
             {
                 deadline.get_or_insert_with(|| self.shared.env.now() + timeout);
             }
             let read = match &charge {
-                Some(charge) if deadline.is_none() => self.read_holding(growth, idle_max, charge).await,
+                Some(charge) if deadline.is_none() => self.read_with_charge(growth, idle_max, charge).await,
                 _ => self.read(growth, idle_max, deadline).await,
             };
             match read.ok_or(ReadEnd::Idle)? {
@@ -234,11 +234,11 @@ impl RequestReader<'_> {
         }
     }
 
-    fn report_refusal(&self, refused: FrameRefused, frame_bytes_max: usize) {
+    fn report_refusal(&self, refused: InvalidFrameSize, frame_bytes_max: usize) {
         let Connection { id, peer, .. } = &**self.connection;
         let why = ottla_config::unexpected_proxy_header(&refused.size.to_be_bytes());
         let why = why.unwrap_or_else(|| refused.to_string());
-        if let Some(left_out) = self.shared.rejection_lines.admit(self.shared.env.now()) {
+        if let Some(left_out) = self.shared.rejection_log_limit.admit(self.shared.env.now()) {
             tracing::info!(connection = id, %peer, left_out, "connection closed: {why}");
         }
         self.connection.note_refused_frame(&self.shared.refusals, refused.size, frame_bytes_max, self.buffer.api_key());
@@ -246,7 +246,7 @@ impl RequestReader<'_> {
 
     /// Waits for the memory to read `growth` more bytes of a large frame. Returns the time in which the frame has to
     /// arrive, if it exceeds the budget.
-    async fn charge_piece(&self, api_key: i16, growth: usize, charge: &mut Option<Charge>) -> Option<Duration> {
+    async fn charge_chunk(&self, api_key: i16, growth: usize, charge: &mut Option<MemoryCharge>) -> Option<Duration> {
         let is_awaited = api_key == FETCH || self.connection.controller;
         let budget = if is_awaited { &self.shared.fetch_budget } else { &self.shared.budget };
         let charge = charge.get_or_insert_with(|| budget.charge());
@@ -283,11 +283,11 @@ impl RequestReader<'_> {
     }
 
     /// As [`RequestReader::read`], for a frame with a charge. A client that stalls while others wait counts as idle.
-    async fn read_holding(
+    async fn read_with_charge(
         &mut self,
         growth: usize,
         mut idle_left: Option<Duration>,
-        charge: &Charge,
+        charge: &MemoryCharge,
     ) -> Option<io::Result<usize>> {
         loop {
             let timeout = idle_left.map_or(HOLDING_TIMEOUT, |left| left.min(HOLDING_TIMEOUT));

@@ -13,18 +13,18 @@ use super::bursts::Burst;
 use ottla_base::env::Env;
 
 /// A handshake step shorter than this did no key computation, and is not counted as work.
-const COMPUTING_MIN: Duration = Duration::from_micros(50);
+const CPU_STEP_MIN: Duration = Duration::from_micros(50);
 
 /// Limits how many handshakes use the CPU concurrently.
-pub(super) struct HandshakeTurns {
+pub(super) struct HandshakeLimiter {
     turns: Semaphore,
     burst: Mutex<Burst>,
 }
 
-impl HandshakeTurns {
-    pub(super) fn new() -> HandshakeTurns {
+impl HandshakeLimiter {
+    pub(super) fn new() -> HandshakeLimiter {
         let turns = Semaphore::new(available_parallelism().map_or(1, |processors| processors.get().div_ceil(2)));
-        HandshakeTurns { turns, burst: Mutex::default() }
+        HandshakeLimiter { turns, burst: Mutex::default() }
     }
 
     /// Runs `work`, holding a permit only while it computes, not while it waits for the client.
@@ -32,13 +32,13 @@ impl HandshakeTurns {
         let mut work = pin!(work);
         loop {
             let turn = self.turns.acquire().await;
-            if self.burst.lock().must_make_way(env.now()) {
+            if self.burst.lock().should_yield(env.now()) {
                 env.make_way().await;
             }
             let began = env.now();
             let step = poll_fn(|cx| Poll::Ready(work.as_mut().poll(cx))).await;
             let ended = env.now();
-            if ended - began >= COMPUTING_MIN {
+            if ended - began >= CPU_STEP_MIN {
                 self.burst.lock().note(ended - began, ended);
             }
             drop(turn);
@@ -62,7 +62,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn work_that_waits_holds_no_turn() {
         let env = Env::real();
-        let handshakes = HandshakeTurns { turns: Semaphore::new(1), burst: Mutex::default() };
+        let handshakes = HandshakeLimiter { turns: Semaphore::new(1), burst: Mutex::default() };
         let turns = &handshakes.turns;
         let first = Notify::new();
         let second = Notify::new();

@@ -52,17 +52,17 @@ use tokio::sync::watch;
 
 use acceptor::Acceptor;
 use budget::Budget;
-use handshake_turns::HandshakeTurns;
+use handshake_turns::HandshakeLimiter;
 use ottla_api::context::Services;
 use ottla_api::dispatch;
 use ottla_base::env::client_socket::ClientListener;
-use ottla_base::env::{Env, spawn_vital};
+use ottla_base::env::{Env, spawn_critical};
 use ottla_broker::audit_limit::AuditLimit;
 use ottla_broker::diagnostics::refusals::Refusals;
 use ottla_broker::quotas::Quotas;
 use ottla_config::{Config, ListenerSetting, ProxyNetworks};
 use ottla_security::listeners::ListenerSecurity;
-use slots::Slots;
+use slots::ConnectionSlots;
 use state::{BoundListener, ConnectionRate, NetworkPhase, NetworkState};
 
 pub use limits::NetworkLimits;
@@ -118,7 +118,7 @@ impl Listeners {
     }
 
     /// Enables the PROXY protocol on the listeners that have `ottla.proxy.protocol.networks`.
-    pub fn behind_proxies(mut self, config: &Config) -> Listeners {
+    pub fn with_proxy_protocol(mut self, config: &Config) -> Listeners {
         for (bound, _) in &mut self.bound {
             bound.proxies = ProxyNetworks::of(config, &bound.name);
         }
@@ -147,11 +147,11 @@ impl Listeners {
             dispatch,
             quotas,
             refusals: self.refusals,
-            slots: Slots::default(),
+            slots: ConnectionSlots::default(),
             rate: ConnectionRate::default(),
             delayed_closes: Arc::new(AtomicUsize::new(0)),
-            handshakes: HandshakeTurns::new(),
-            rejection_lines: AuditLimit::new(opening::FAILURES_LOGGED_MAX),
+            handshakes: HandshakeLimiter::new(),
+            rejection_log_limit: AuditLimit::new(opening::FAILURES_LOGGED_MAX),
             next_id: AtomicU64::new(0),
             began: self.env.now(),
             phase: watch::Sender::new(NetworkPhase::Starting),
@@ -161,7 +161,7 @@ impl Listeners {
             tracing::info!(listener = &*bound.name, address = %bound.address, "listening");
             let rate = ConnectionRate::default();
             let accepting = Acceptor { shared: Arc::clone(&shared), bound, stats: Arc::clone(stats), rate };
-            spawn_vital(&shared.env, "listener", Arc::new(accepting).run(listener));
+            spawn_critical(&shared.env, "listener", Arc::new(accepting).run(listener));
         }
         Network { shared, stats }
     }
@@ -199,7 +199,7 @@ impl Network {
     pub fn limit(&self, limits: NetworkLimits) {
         self.shared.slots.shrink_to(limits.connections_max, limits.protected.as_deref());
         self.shared.limits.store(Arc::new(limits));
-        self.shared.slots.reconsider();
+        self.shared.slots.recheck_limits();
     }
 
     /// Stops accepting and reading immediately, gives in-flight requests up to `grace` to complete, then closes

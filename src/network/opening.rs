@@ -43,7 +43,7 @@ pub(super) fn report_failure(shared: &NetworkState, connection: &Connection, sta
     stats.failed_handshakes.add(1);
     let reason = || format!("Listener {listener} closed a connection: {why}");
     shared.refusals.note_connection(peer.ip(), "SSL_HANDSHAKE_FAILED", reason);
-    if let Some(left_out) = shared.rejection_lines.admit(shared.env.now()) {
+    if let Some(left_out) = shared.rejection_log_limit.admit(shared.env.now()) {
         tracing::info!(connection = id, %peer, left_out, "connection closed: {why}");
     }
 }

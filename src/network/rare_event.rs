@@ -22,7 +22,7 @@ impl Wake for EventWaker {
 }
 
 /// Awaits `event`, polling it only when it has woken the task.
-pub(super) async fn rare<T>(event: impl Future<Output = T>) -> T {
+pub(super) async fn poll_on_wake<T>(event: impl Future<Output = T>) -> T {
     let mut event = pin!(event);
     let mut registered: Option<Arc<EventWaker>> = None;
     let waiting = poll_fn(|context| {
@@ -58,7 +58,7 @@ mod tests {
                 }
                 sender.send(7).unwrap();
             };
-            let (output, ()) = tokio::join!(rare(event), busy);
+            let (output, ()) = tokio::join!(poll_on_wake(event), busy);
             (output, polls)
         });
         assert_eq!(task.await.unwrap(), (Ok(7), 2));

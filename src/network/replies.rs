@@ -16,7 +16,7 @@ use std::task::Poll;
 use futures_util::FutureExt;
 use parking_lot::Mutex;
 
-use super::budget::Charge;
+use super::budget::MemoryCharge;
 use ottla_base::env::BoxFuture;
 use ottla_wire::reply::Response;
 
@@ -28,7 +28,7 @@ const UNWRITTEN_BYTES_MAX: usize = 1024 * 1024;
 /// A reply in the queue. Its request's memory stays charged until the response has been written.
 pub(super) struct PendingReply {
     pub response: PendingResponse,
-    pub charge: Charge,
+    pub charge: MemoryCharge,
 }
 
 pub(super) enum PendingResponse {
@@ -109,7 +109,7 @@ impl ReplyQueue {
     }
 
     /// Notes that replies were written, with the sum of their [`PendingResponse::finished_bytes`].
-    pub(super) fn note_written(&self, replies: usize, finished_bytes: usize) {
+    pub(super) fn record_written(&self, replies: usize, finished_bytes: usize) {
         self.written.fetch_add(replies, Relaxed);
         self.bytes.fetch_sub(finished_bytes, Relaxed);
     }

@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use bytes::Buf;
 
-use super::budget::{Charge, HOLDING_TIMEOUT};
+use super::budget::{HOLDING_TIMEOUT, MemoryCharge};
 use super::replies::{PendingReply, PendingResponse, ReplyQueue};
 use super::state::NetworkState;
-use super::stream::{SharedStream, share_the_runtime};
+use super::stream::{SharedStream, yield_before_copy};
 use super::streamed_response::StreamedResponse;
 use ottla_api::context::{Connection, is_follower};
 use ottla_base::env::ReusedTimer;
@@ -43,7 +43,7 @@ struct ReadyResponses {
     outgoing: Outgoing,
     /// A response with deferred records. It is written last.
     streamed: Option<StreamedResponse>,
-    charges: Vec<Charge>,
+    charges: Vec<MemoryCharge>,
     finished_bytes: usize,
 }
 
@@ -83,7 +83,7 @@ impl ResponseWriter<'_> {
                 return;
             }
             self.stream.stats.responses.add(ready.charges.len() as u64);
-            self.backlog.note_written(ready.charges.len(), ready.finished_bytes);
+            self.backlog.record_written(ready.charges.len(), ready.finished_bytes);
             ready.charges.clear();
         }
         // A graceful shutdown of the socket; its failure does not matter.
@@ -93,7 +93,7 @@ impl ResponseWriter<'_> {
 
     /// Waits for a response. The client controls how long that takes, so a very large request is not allowed to block
     /// others.
-    async fn response(&mut self, reply: PendingResponse, charge: &Charge) -> Option<Response> {
+    async fn response(&mut self, reply: PendingResponse, charge: &MemoryCharge) -> Option<Response> {
         let mut response = match reply {
             PendingResponse::Now(response) => return Some(response),
             PendingResponse::Later(response) if charge.bytes() <= WINDOW_BYTES_MAX && !charge.is_overdrawn() => {
@@ -120,7 +120,7 @@ impl ResponseWriter<'_> {
         let write = async {
             while outgoing.has_remaining() {
                 if outgoing.remaining() >= WRITE_BYTES {
-                    share_the_runtime().await;
+                    yield_before_copy().await;
                 }
                 let count = match outgoing.parts() {
                     1 => stream.write(outgoing.chunk()).await?,
@@ -142,7 +142,7 @@ impl ResponseWriter<'_> {
     async fn supervise(
         &mut self,
         mut write: Pin<&mut impl Future<Output = io::Result<()>>>,
-        charges: &[Charge],
+        charges: &[MemoryCharge],
     ) -> io::Result<()> {
         let env = &self.shared.env;
         let idle_max = self.shared.limits.load().idle_max;
@@ -165,7 +165,7 @@ impl ResponseWriter<'_> {
             }
             if written - kept_up.1 >= WRITE_BYTES as u64 {
                 kept_up = (now, written);
-            } else if now - kept_up.0 >= STALL_TIMEOUT && charges.iter().any(Charge::delays_others) {
+            } else if now - kept_up.0 >= STALL_TIMEOUT && charges.iter().any(MemoryCharge::delays_others) {
                 self.log_closing("the client is not reading its responses while other requests wait for memory");
                 return Err(io::ErrorKind::TimedOut.into());
             }
@@ -179,7 +179,7 @@ impl ResponseWriter<'_> {
 }
 
 impl ReadyResponses {
-    fn push(&mut self, response: Response, charge: Charge) {
+    fn push(&mut self, response: Response, charge: MemoryCharge) {
         match streamed_parts(response) {
             Ok(parts) => self.streamed = Some(StreamedResponse::new(parts)),
             Err(response) => self.outgoing.push(response),

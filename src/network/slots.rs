@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 
 /// The open connections. Cheap to clone: clones share one set.
 #[derive(Clone, Default)]
-pub struct Slots(Arc<SlotsState>);
+pub struct ConnectionSlots(Arc<SlotsState>);
 
 #[derive(Default)]
 struct SlotsState {
@@ -25,49 +25,49 @@ struct SlotsState {
 struct OpenConnections {
     total: usize,
     by_listener: BTreeMap<Arc<str>, usize>,
-    seats: BTreeMap<u64, ClosingCandidate>,
-    next_seat: u64,
+    entries: BTreeMap<u64, EvictionCandidate>,
+    next_entry_id: u64,
     by_ip: BTreeMap<IpAddr, usize>,
 }
 
 /// One connection's entry in the counts. Dropping it releases the entry.
 pub struct ConnectionSlot {
-    slots: Slots,
-    seat: u64,
+    slots: ConnectionSlots,
+    entry_id: u64,
     listener: Arc<str>,
     address: IpAddr,
-    used: Arc<LastUse>,
+    used: Arc<ConnectionActivity>,
 }
 
 /// The data by which a connection is chosen for closing when there are too many.
-struct ClosingCandidate {
+struct EvictionCandidate {
     listener: Arc<str>,
-    used: Arc<LastUse>,
+    used: Arc<ConnectionActivity>,
 }
 
 /// When a connection was last used, and the signal that closes it. Shared with the connection's task.
 #[derive(Default)]
-pub struct LastUse {
+pub struct ConnectionActivity {
     /// The time of its last request. Relaxed ordering suffices, since the LRU order may be approximate.
     last: AtomicU64,
     close: Notify,
 }
 
-impl LastUse {
+impl ConnectionActivity {
     /// Records a request at the monotonic time `now`.
     pub fn touch(&self, now: u64) {
         self.last.store(now, Ordering::Relaxed);
     }
 
     /// Waits until the connection must close.
-    pub async fn must_close(&self) {
+    pub async fn await_eviction(&self) {
         self.close.notified().await;
     }
 }
 
-impl Slots {
+impl ConnectionSlots {
     /// Waits until the open connections are below both `limits`: the total, and that of this listener. `limits` is
-    /// called again whenever a connection ends or [`Slots::reconsider`] is called.
+    /// called again whenever a connection ends or [`ConnectionSlots::recheck_limits`] is called.
     pub async fn below(&self, listener: &str, limits: impl Fn() -> (usize, usize)) {
         loop {
             // Created before the count is read, so that a release in between is not missed.
@@ -84,7 +84,7 @@ impl Slots {
     }
 
     /// Makes waiting listeners check their limits again.
-    pub fn reconsider(&self) {
+    pub fn recheck_limits(&self) {
         self.0.released.notify_waiters();
     }
 
@@ -95,9 +95,9 @@ impl Slots {
         if excess == 0 {
             return;
         }
-        let may_go = open.seats.values().filter(|seat| Some(&*seat.listener) != protected);
-        let mut by_use: Vec<(u64, &Arc<LastUse>)> =
-            may_go.map(|seat| (seat.used.last.load(Ordering::Relaxed), &seat.used)).collect();
+        let may_go = open.entries.values().filter(|entry_id| Some(&*entry_id.listener) != protected);
+        let mut by_use: Vec<(u64, &Arc<ConnectionActivity>)> =
+            may_go.map(|entry_id| (entry_id.used.last.load(Ordering::Relaxed), &entry_id.used)).collect();
         by_use.sort_by_key(|(last, _)| *last);
         for (_, used) in by_use.into_iter().take(excess) {
             used.close.notify_one();
@@ -114,17 +114,17 @@ impl Slots {
         open.by_ip.insert(address, of_address + 1);
         *open.by_listener.entry(Arc::clone(listener)).or_default() += 1;
         open.total += 1;
-        let seat = open.next_seat;
-        open.next_seat += 1;
-        let used = Arc::new(LastUse::default());
-        open.seats.insert(seat, ClosingCandidate { listener: Arc::clone(listener), used: Arc::clone(&used) });
-        Some(ConnectionSlot { slots: self.clone(), seat, listener: Arc::clone(listener), address, used })
+        let entry_id = open.next_entry_id;
+        open.next_entry_id += 1;
+        let used = Arc::new(ConnectionActivity::default());
+        open.entries.insert(entry_id, EvictionCandidate { listener: Arc::clone(listener), used: Arc::clone(&used) });
+        Some(ConnectionSlot { slots: self.clone(), entry_id, listener: Arc::clone(listener), address, used })
     }
 }
 
 impl ConnectionSlot {
     /// The last use of its connection.
-    pub fn used(&self) -> Arc<LastUse> {
+    pub fn used(&self) -> Arc<ConnectionActivity> {
         Arc::clone(&self.used)
     }
 }
@@ -134,7 +134,7 @@ impl Drop for ConnectionSlot {
         let inner = &self.slots.0;
         let mut open = inner.open.lock();
         open.total -= 1;
-        open.seats.remove(&self.seat);
+        open.entries.remove(&self.entry_id);
         if let Some(count) = open.by_listener.get_mut(&self.listener) {
             *count -= 1;
         }
@@ -157,7 +157,7 @@ mod tests {
 
     #[test]
     fn slots_are_counted_by_address_and_in_all() {
-        let slots = Slots::default();
+        let slots = ConnectionSlots::default();
         let one = IpAddr::from([10, 0, 0, 1]);
         let other = IpAddr::from([10, 0, 0, 2]);
         let listener: Arc<str> = Arc::from("L");
@@ -175,7 +175,7 @@ mod tests {
 
     #[test]
     fn a_listener_has_a_limit_of_its_own_and_limits_change() {
-        let slots = Slots::default();
+        let slots = ConnectionSlots::default();
         let listener: Arc<str> = Arc::from("L");
         let other: Arc<str> = Arc::from("M");
         let address = IpAddr::from([10, 0, 0, 1]);
@@ -185,13 +185,13 @@ mod tests {
         assert!(waiting.as_mut().now_or_never().is_none());
         assert!(slots.below(&other, || (9, 1)).now_or_never().is_some(), "the other listener has room");
         limit.set(2);
-        slots.reconsider();
+        slots.recheck_limits();
         assert!(waiting.as_mut().now_or_never().is_some());
     }
 
     #[test]
     fn the_least_recently_used_connections_are_closed_first() {
-        let slots = Slots::default();
+        let slots = ConnectionSlots::default();
         let listener: Arc<str> = Arc::from("L");
         let safe: Arc<str> = Arc::from("SAFE");
         let take = |listener, last| {
@@ -201,7 +201,7 @@ mod tests {
         };
         let held = [take(&listener, 7), take(&listener, 3), take(&safe, 1), take(&listener, 5)];
         slots.shrink_to(4, Some("SAFE"));
-        let told = || held.iter().map(|slot| slot.used().must_close().now_or_never().is_some()).collect::<Vec<_>>();
+        let told = || held.iter().map(|slot| slot.used().await_eviction().now_or_never().is_some()).collect::<Vec<_>>();
         assert_eq!(told(), [false; 4], "there is room for all");
         slots.shrink_to(2, Some("SAFE"));
         assert_eq!(told(), [false, true, false, true]);

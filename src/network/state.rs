@@ -11,9 +11,9 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::budget::Budget;
-use super::handshake_turns::HandshakeTurns;
+use super::handshake_turns::HandshakeLimiter;
 use super::limits::NetworkLimits;
-use super::slots::Slots;
+use super::slots::ConnectionSlots;
 use ottla_api::context::Connection;
 use ottla_api::dispatch::DispatchOutcome;
 use ottla_base::env::{BoxFuture, Env};
@@ -55,18 +55,18 @@ pub(super) struct NetworkState {
     pub dispatch: Dispatch,
     pub quotas: Arc<Quotas>,
     pub refusals: Arc<Refusals>,
-    pub slots: Slots,
+    pub slots: ConnectionSlots,
     /// The number of connections that exceeded their address's creation rate and are waiting for a delayed close.
     pub delayed_closes: Arc<AtomicUsize>,
-    pub handshakes: HandshakeTurns,
-    pub rejection_lines: AuditLimit,
+    pub handshakes: HandshakeLimiter,
+    pub rejection_log_limit: AuditLimit,
     pub budget: Budget,
     /// A separate budget for large Fetch requests and requests to controllers, because Produce requests may hold all of
     /// `budget` until those are served.
     pub fetch_budget: Budget,
     pub rate: ConnectionRate,
     pub next_id: AtomicU64,
-    /// When serving began. Times in [`super::slots::LastUse`] are relative to this instant.
+    /// When serving began. Times in [`super::slots::ConnectionActivity`] are relative to this instant.
     pub began: Instant,
     pub phase: watch::Sender<NetworkPhase>,
 }

@@ -24,15 +24,15 @@ use ottla_base::env::client_socket::{ClientSocket, ClientStream};
 
 /// No low-water mark is set when fewer bytes than this are missing: they usually arrive in one piece, so it is not
 /// worth two system calls.
-const MARK_BYTES_MIN: usize = 8 * 1024;
+const LOW_WATER_BYTES_MIN: usize = 8 * 1024;
 /// The highest low-water mark, so that a large frame is read and decrypted while the rest of it is still arriving.
-const MARK_BYTES_MAX: usize = 128 * 1024;
+const LOW_WATER_BYTES_MAX: usize = 128 * 1024;
 /// The most plaintext that TLS holds after it has decrypted a record.
 const TLS_RECORD_BYTES: usize = 16 * 1024;
 
 /// A stream shared by the connection's task and the threads that send files. The lock is never held during disk I/O.
 pub(super) struct SharedStream {
-    marked: Mutex<MarkedStream>,
+    marked: Mutex<LowWaterStream>,
     socket: Option<ClientSocket>,
     is_encrypted: bool,
     written: AtomicU64,
@@ -40,7 +40,7 @@ pub(super) struct SharedStream {
     pub stats: Arc<ListenerStats>,
 }
 
-struct MarkedStream {
+struct LowWaterStream {
     stream: Box<dyn Duplex>,
     low_water_mark: usize,
 }
@@ -52,11 +52,11 @@ impl SharedStream {
         peer: SocketAddr,
         stats: Arc<ListenerStats>,
     ) -> SharedStream {
-        let marked = Mutex::new(MarkedStream { stream, low_water_mark: 1 });
+        let marked = Mutex::new(LowWaterStream { stream, low_water_mark: 1 });
         SharedStream { marked, socket, is_encrypted, written: AtomicU64::new(0), peer, stats }
     }
 
-    /// The socket, if responses may be written to it directly. The writer must call [`SharedStream::note_written`].
+    /// The socket, if responses may be written to it directly. The writer must call [`SharedStream::record_written`].
     pub(super) fn plaintext_socket(&self) -> Option<&ClientSocket> {
         self.socket.as_ref().filter(|_| !self.is_encrypted)
     }
@@ -79,7 +79,7 @@ impl SharedStream {
         let read = poll_fn(|context| {
             let read = pin!(self.marked.lock().stream.read_buf(buffer)).poll(context);
             if read.is_pending() {
-                self.wake_for(missing.min(MARK_BYTES_MAX))?;
+                self.wake_for(missing.min(LOW_WATER_BYTES_MAX))?;
             }
             read
         });
@@ -89,9 +89,9 @@ impl SharedStream {
     /// Sets the low-water mark so that the reader sleeps until `awaited` bytes have arrived. Fails only if the mark
     /// stays too high.
     fn wake_for(&self, awaited: usize) -> io::Result<()> {
-        let MarkedStream { stream, low_water_mark } = &mut *self.marked.lock();
+        let LowWaterStream { stream, low_water_mark } = &mut *self.marked.lock();
         let mark = match awaited.saturating_sub(stream.withheld_bytes()) {
-            ..MARK_BYTES_MIN => 1,
+            ..LOW_WATER_BYTES_MIN => 1,
             unsent => unsent,
         };
         if mark != *low_water_mark {
@@ -127,11 +127,11 @@ impl SharedStream {
     }
 
     fn counted(&self, bytes: usize) -> io::Result<usize> {
-        self.note_written(bytes);
+        self.record_written(bytes);
         if bytes == 0 { Err(io::ErrorKind::WriteZero.into()) } else { Ok(bytes) }
     }
 
-    pub(super) fn note_written(&self, bytes: usize) {
+    pub(super) fn record_written(&self, bytes: usize) {
         self.written.fetch_add(bytes as u64, Ordering::Relaxed);
         self.stats.bytes_out.add(bytes as u64);
     }
@@ -161,7 +161,7 @@ impl SharedStream {
 
 /// Yields once; await it before a long copy. When a task wakes itself, the runtime runs other tasks first and wakes a
 /// second worker. Without that worker, no socket would be polled while this one is busy.
-pub(super) async fn share_the_runtime() {
+pub(super) async fn yield_before_copy() {
     let mut has_yielded = false;
     let once = poll_fn(|context| {
         if std::mem::replace(&mut has_yielded, true) {

@@ -17,13 +17,13 @@ use futures_util::FutureExt;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-use super::stream::{SharedStream, share_the_runtime};
+use super::stream::{SharedStream, yield_before_copy};
 use ottla_base::deferred_records::{DeferredRecords, ResponsePart, VerifiedRange};
 use ottla_base::env::{Env, SenderThreads};
 use ottla_base::memory::RecordMemory;
 
 /// The maximum bytes per `sendfile` call. Their pages are looked up before each call.
-const SENT_BYTES_MAX: usize = 256 << 10;
+const SENDFILE_BYTES_MAX: usize = 256 << 10;
 /// The bytes that a connection copies at a time under TLS, and that it keeps of a small batch while it waits.
 const PIECE_BYTES: usize = 64 << 10;
 /// The maximum number of times that a large batch is read because of a slow client.
@@ -61,7 +61,7 @@ impl StreamedResponse {
                 (None, ResponsePart::Deferred(records)) => {
                     let count = send_loaded(env, stream, is_follower, records, self.sent).await?;
                     self.advance(count);
-                    share_the_runtime().await;
+                    yield_before_copy().await;
                 }
             }
         }
@@ -117,10 +117,10 @@ impl StreamedResponse {
             let Some(range) = range.as_ref().filter(|range| Arc::ptr_eq(range.threads(), threads)) else { break };
             let left = *bytes - self.sent;
             let transferred = if let Some(socket) = stream.plaintext_socket() {
-                let part = self.sent..self.sent + left.min(SENT_BYTES_MAX);
+                let part = self.sent..self.sent + left.min(SENDFILE_BYTES_MAX);
                 let mut send = |file: &File, at| socket.try_send_file(file, at, part.len());
                 let sent = socket.send_with(|| range.transfer(part.clone(), &mut send).transpose()).await;
-                sent.transpose().map(|sent| sent.inspect(|count| stream.note_written(*count)))
+                sent.transpose().map(|sent| sent.inspect(|count| stream.record_written(*count)))
             } else {
                 buffer.resize(left.min(PIECE_BYTES), 0);
                 let read =
@@ -137,7 +137,7 @@ impl StreamedResponse {
                 {
                     return Err(error);
                 }
-                _ => self.forget_ranges(),
+                _ => self.invalidate_ranges(),
             }
         }
         Ok(())
@@ -145,7 +145,7 @@ impl StreamedResponse {
 
     /// Forces all records to be read again, which verifies them and reports any disk fault. Reading only the next ones
     /// would reload evicted pages of the others, and those pages would then be mistaken for verified.
-    fn forget_ranges(&mut self) {
+    fn invalidate_ranges(&mut self) {
         for part in &mut self.parts {
             if let ResponsePart::Deferred(records) = part {
                 records.range = None;
@@ -161,7 +161,7 @@ impl StreamedResponse {
         });
         let slices: Vec<_> = buffers.collect();
         let count = match stream.plaintext_socket().filter(|_| slices.len() < self.parts.len()) {
-            Some(socket) => socket.write_prefix(&slices).await.inspect(|count| stream.note_written(*count))?,
+            Some(socket) => socket.write_prefix(&slices).await.inspect(|count| stream.record_written(*count))?,
             None => stream.write_vectored(&slices).await?,
         };
         self.advance(count);
@@ -202,7 +202,7 @@ async fn send_loaded(
         let written = match stream.write(&unsent).now_or_never() {
             Some(written) => Some(written),
             None => {
-                if held > kept_max && memory.is_short() {
+                if held > kept_max && memory.is_overcommitted() {
                     unsent = Bytes::copy_from_slice(&unsent[..unsent.len().min(kept_max)]);
                     held = unsent.len();
                     memory.set(held);

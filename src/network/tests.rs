@@ -27,7 +27,7 @@ use ottla_api::context::Connection;
 use ottla_api::dispatch::DispatchOutcome;
 use ottla_base::env::{BoxFuture, Duplex, Listener, Net};
 use ottla_config::{Config, Sources};
-use ottla_wire::reply::{Body, Response, ResponseTo};
+use ottla_wire::reply::{Body, Response, ResponseContext};
 
 /// Bytes that a pipe holds before its writer has to wait.
 const PIPE_BYTES: usize = 64 * 1024;
@@ -169,7 +169,7 @@ fn limits() -> NetworkLimits {
 }
 
 fn response_of(bytes: &[u8]) -> Response {
-    let to = ResponseTo { api_key: 3, version: 0, correlation_id: 0 };
+    let to = ResponseContext { api_key: 3, version: 0, correlation_id: 0 };
     Response::with_body(to, Body::from_parts(vec![Bytes::copy_from_slice(bytes)])).unwrap()
 }
 

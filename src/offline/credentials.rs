@@ -10,22 +10,22 @@ use ottla_metadata::MetadataRecord;
 use ottla_security::Secret;
 use ottla_security::scram::{ITERATIONS_MAX, ITERATIONS_MIN, ScramCredential, ScramMechanism};
 
-const FORM: &str = "expected SCRAM-SHA-256=[name=USER,password=PASSWORD], optionally with iterations and salt";
+const FORMAT_HINT: &str = "expected SCRAM-SHA-256=[name=USER,password=PASSWORD], optionally with iterations and salt";
 
 /// Parses one credential, such as `SCRAM-SHA-512=[name=admin,password=secret,iterations=8192]`, into a metadata record.
 pub fn scram_record(env: &Env, text: &str) -> Result<MetadataRecord, String> {
     let refused = |why: &str| format!("--add-scram: {why}");
-    let (name, options) = text.split_once('=').ok_or_else(|| refused(FORM))?;
+    let (name, options) = text.split_once('=').ok_or_else(|| refused(FORMAT_HINT))?;
     let mechanisms = [ScramMechanism::Sha256, ScramMechanism::Sha512];
     let mechanism = mechanisms.into_iter().find(|mechanism| mechanism.name() == name.trim());
-    let mechanism = mechanism.ok_or_else(|| refused(&format!("mechanism {name} is not supported; {FORM}")))?;
+    let mechanism = mechanism.ok_or_else(|| refused(&format!("mechanism {name} is not supported; {FORMAT_HINT}")))?;
     let options = options.trim().strip_prefix('[').and_then(|options| options.strip_suffix(']'));
     let options: Option<Vec<(&str, &str)>> =
-        options.ok_or_else(|| refused(FORM))?.split(',').map(|option| option.trim().split_once('=')).collect();
-    let options = options.ok_or_else(|| refused(FORM))?;
+        options.ok_or_else(|| refused(FORMAT_HINT))?.split(',').map(|option| option.trim().split_once('=')).collect();
+    let options = options.ok_or_else(|| refused(FORMAT_HINT))?;
     let known = ["name", "password", "saltedpassword", "salt", "iterations"];
     if let Some((unknown, _)) = options.iter().find(|(key, _)| !known.contains(key)) {
-        return Err(refused(&format!("unknown option {unknown}; {FORM}")));
+        return Err(refused(&format!("unknown option {unknown}; {FORMAT_HINT}")));
     }
     let option = |key: &str| {
         let value = options.iter().find(|(known, _)| *known == key).map(|(_, value)| value.trim());

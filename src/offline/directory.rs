@@ -6,17 +6,17 @@ use std::{fs, io};
 
 use ottla_base::ids::{TopicIdPartition, internal_topics};
 use ottla_config::Config;
-use ottla_encryption::{EncryptedStore, KeyRing, KeySettings, RING_NOTE_FILE};
+use ottla_encryption::{EncryptedStore, KeyRing, KeySettings, RING_MARKER_FILE};
 use ottla_metadata::{ClusterImage, ResourceKind, StoredMetadata};
 use ottla_storage::backups::Manifest;
 use ottla_storage::dirs::{LockedDir, NotTaken};
-use ottla_storage::engine::FrozenStore;
+use ottla_storage::engine::ReadOnlyMetaStore;
 use ottla_storage::findings::Finding;
 use ottla_storage::survey::{UNFINISHED_IMPORT, UNFINISHED_RESTORE};
 
-const AGAIN: &str = "Run `ottla import` or `ottla restore-cluster` again";
+const RETRY_ADVICE: &str = "Run `ottla import` or `ottla restore-cluster` again";
 /// The entries that an otherwise empty data directory may have.
-pub(super) const HARMLESS: [&str; 2] = [".lock", "lost+found"];
+pub(super) const IGNORED_ENTRIES: [&str; 2] = [".lock", "lost+found"];
 
 /// Resolves `paths` to data directories. A path to a backup expands to the directories in that backup.
 pub(super) fn directories(paths: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
@@ -29,7 +29,7 @@ pub(super) fn directories(paths: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
     }
     for path in &found {
         if path.join(UNFINISHED_IMPORT).exists() {
-            return Err(format!("{}: contains an unfinished import. {AGAIN}", path.display()));
+            return Err(format!("{}: contains an unfinished import. {RETRY_ADVICE}", path.display()));
         }
         check_restore_finished(path)?;
         if !path.join("records").is_dir() && !path.join("meta.properties").is_file() {
@@ -54,7 +54,7 @@ pub(super) fn remove(path: &Path) -> io::Result<()> {
 /// True if one of these data directories or backups needs keys.
 pub fn is_encrypted(paths: &[PathBuf]) -> bool {
     let found = directories(paths).unwrap_or_else(|_| paths.to_vec());
-    found.iter().any(|path| path.join(RING_NOTE_FILE).exists())
+    found.iter().any(|path| path.join(RING_MARKER_FILE).exists())
 }
 
 /// Returns the key locations for a node with this configuration.
@@ -84,7 +84,7 @@ pub(super) fn metadata(
     if !folder.is_dir() {
         return Ok(None);
     }
-    let store = FrozenStore::open(&folder).map_err(|failure| failure.0)?;
+    let store = ReadOnlyMetaStore::open(&folder).map_err(|failure| failure.0)?;
     store.check_files(findings).map_err(|failure| failure.0)?;
     let rows = EncryptedStore::plain_rows(store.rows().map_err(|failure| failure.0)?, ring);
     let stored = StoredMetadata::read(&rows.map_err(|why| format!("{}: {why}", folder.display()))?);

@@ -15,9 +15,9 @@ use ottla_config::{SettingRow, broker_row};
 use ottla_coordinator::GroupRecord;
 use ottla_coordinator::transaction::TransactionRecord;
 use ottla_encryption::{KeyRing, KeySettings};
-use ottla_metadata::{MetadataRecord, ResourceKind, StoredEntry, StoredMetadata, StoredPayload, later_records};
-use ottla_records::{BatchHeader, Record, RecordChoice};
-use ottla_storage::engine::{Batch, Frozen, StorageFailure};
+use ottla_metadata::{MetadataRecord, ResourceKind, StoredEntry, StoredMetadata, StoredPayload, extended_records};
+use ottla_records::{BatchHeader, BatchRecordSelection, Record};
+use ottla_storage::engine::{Batch, ReadOnlyEngine, StorageFailure};
 use ottla_storage::envelope;
 use ottla_storage::keys::{self, Family, LogNumber, RowKind};
 use ottla_storage::state::LogState;
@@ -104,7 +104,7 @@ impl Dump<'_> {
     }
 
     fn directory(&mut self, path: &Path, names: &Names) -> Result<(), StorageFailure> {
-        let frozen = Frozen::open(&path.join("records"), false, &mut Vec::new())?;
+        let frozen = ReadOnlyEngine::open(&path.join("records"), false, &mut Vec::new())?;
         let mut logs = Vec::new();
         frozen.scan(Family::State, keys::kind_range(RowKind::Log), &mut |row| {
             if let (Some(number), Some(state)) = (keys::log_of(row.key), LogState::decode(row.value)) {
@@ -127,7 +127,7 @@ impl Dump<'_> {
         Ok(())
     }
 
-    fn log(&mut self, frozen: &Frozen, path: &Path, log: &NamedLog) -> Result<(), StorageFailure> {
+    fn log(&mut self, frozen: &ReadOnlyEngine, path: &Path, log: &NamedLog) -> Result<(), StorageFailure> {
         let state = &log.state;
         let partition = log.state.id.partition;
         self.line(
@@ -168,7 +168,7 @@ impl Dump<'_> {
         })
     }
 
-    fn batch(&mut self, frozen: &Frozen, log: &NamedLog, base: Offset, place: Batch<'_>, from: Offset) {
+    fn batch(&mut self, frozen: &ReadOnlyEngine, log: &NamedLog, base: Offset, place: Batch<'_>, from: Offset) {
         let (file, at) = frozen.place(place);
         let (bytes, header, key) = match frozen.read(place).and_then(|stored| self.opened(log, stored)) {
             Ok(read) => read,
@@ -238,10 +238,14 @@ impl Dump<'_> {
     fn records(&mut self, log: &NamedLog, header: &BatchHeader, bytes: &Bytes) {
         let offsets = self.request.offsets.start..=self.request.offsets.end.saturating_sub(1);
         // The batch's own output line has already reported any error.
-        _ = ottla_records::visit_records(bytes, &RecordChoice { offsets, record_bytes_max: usize::MAX }, |record| {
-            self.record(log, header, &record);
-            if self.ended { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-        });
+        _ = ottla_records::visit_records(
+            bytes,
+            &BatchRecordSelection { offsets, record_bytes_max: usize::MAX },
+            |record| {
+                self.record(log, header, &record);
+                if self.ended { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            },
+        );
     }
 
     fn record(&mut self, log: &NamedLog, header: &BatchHeader, record: &Record) {
@@ -306,7 +310,7 @@ impl Dump<'_> {
                 })
             },
         );
-        let later = later_records(&stored.snapshot_image).map(|record| format!("{record:?}"));
+        let later = extended_records(&stored.snapshot_image).map(|record| format!("{record:?}"));
         for text in stored.snapshot_image.records().into_iter().map(|record| metadata_record(&record)).chain(later) {
             self.line(|| format!("snapshot: {text}"), || json!({"kind": "snapshotRecord", "record": text}));
         }

@@ -106,7 +106,7 @@ pub fn format_with_keys(env: &Env, request: &FormatRequest, keys: &KeySettings) 
         return Ok("All of the log directories are already formatted.\n".into());
     }
     let mut text = format!("Bootstrap metadata: {}\n", shown(levels));
-    let home = metadata_home(&request.log_dirs)?;
+    let home = metadata_directory(&request.log_dirs)?;
     // The keys may be rejected, in which case no directory may be formatted.
     unformatted.sort_by_key(|path| keys.root_source.is_some() && Some(*path) != home);
     for path in unformatted {
@@ -125,7 +125,7 @@ pub fn format_with_keys(env: &Env, request: &FormatRequest, keys: &KeySettings) 
 }
 
 /// Returns the directory that holds the metadata, or else the first configured directory. Fails during a restore.
-fn metadata_home(directories: &[PathBuf]) -> Result<Option<&PathBuf>, String> {
+fn metadata_directory(directories: &[PathBuf]) -> Result<Option<&PathBuf>, String> {
     directories.iter().try_for_each(|path| check_restore_finished(path))?;
     for path in directories {
         if Survey::of(path).map_err(|failure| format!("{}: {failure}", path.display()))?.has_metadata {
@@ -154,7 +154,7 @@ fn write(
         let store = store.map_err(failed)?;
         ottla_metadata::write_bootstrap(&*store, &records).map_err(failed)?;
         if !voters.is_empty() {
-            ottla_metadata::write_first_voters(&*store, voters).map_err(failed)?;
+            ottla_metadata::write_initial_voters(&*store, voters).map_err(failed)?;
         }
     }
     locked.identify(identity).map_err(NotTaken::why)

@@ -28,15 +28,15 @@ mod topic_backup;
 mod verify;
 
 pub use cluster_restore::{
-    ClusterRestore, ListedPoint, RestoreChoices, RestoreStatement, examine_restore_point, list_restore_points,
+    ClusterRestore, ClusterRestoreOptions, ListedPoint, RestoreSummary, examine_restore_point, list_restore_points,
 };
 pub use directory::{is_encrypted, key_settings};
 pub use dump::{DumpRequest, dump, dump_with_keys};
 pub use format::{FormatRequest, Quorum, format, format_with_keys, info};
 pub use kafka::{Transfer, TransferProgress, TransferReport, export, export_with_keys, import};
 pub use ottla_storage::retention::{Chunk, RetentionSettings, forecast};
-pub use proof::{ErasureClaim, Proof, prove_directories, prove_tier, tier_keeps_versions};
-pub use recover::{RecoverRequest, Rescue, RescueKind};
+pub use proof::{ErasureClaim, Proof, prove_tier, tier_keeps_versions, verify_directories};
+pub use recover::{NodeRecoveryKind, PreparedRecovery, RecoverRequest};
 pub use restore::{check_restore, is_backup, own_bytes, restore, restore_unverified, stored_bytes, verify_backup};
 pub use topic_backup::{LogCopy, TopicBackup, apply_job};
-pub use verify::{Report, verify, verify_counting, verify_with_keys};
+pub use verify::{Report, verify, verify_with_keys, verify_with_progress};

@@ -18,7 +18,7 @@ use ottla_encryption::{KeyError, KeyRing};
 use ottla_records::{BatchHeader, EndMarker};
 use ottla_storage::aborted::AbortedTransaction;
 use ottla_storage::dirs::{FORMAT_VERSION_MIN, FORMAT_VERSIONS_PACKED};
-use ottla_storage::engine::{Batch, Frozen, StorageFailure};
+use ottla_storage::engine::{Batch, ReadOnlyEngine, StorageFailure};
 use ottla_storage::envelope;
 use ottla_storage::epochs::Epochs;
 use ottla_storage::findings::Finding;
@@ -43,13 +43,13 @@ struct DescribedLog {
 
 /// Checks everything under the `records` directory, except the internals of RocksDB and the value log.
 pub(super) struct LogCheck<'a> {
-    pub frozen: &'a Frozen,
+    pub frozen: &'a ReadOnlyEngine,
     /// The directory that holds the rows.
     pub rows: PathBuf,
     pub names: &'a Names,
     pub ring: Option<&'a KeyRing>,
     /// Encrypted batches are not decrypted, because the keys are unavailable.
-    pub skips_envelopes: bool,
+    pub skips_decryption: bool,
     pub findings: &'a mut Vec<Finding>,
     pub counts: &'a mut Counts,
     /// Increased by the size of every batch that is read.
@@ -64,11 +64,11 @@ impl LogCheck<'_> {
             if let Some(what) = self.names.unclaimed(log.state.id) {
                 self.findings.push(Finding::note(&self.rows, None, what).of_partition(&log.name, None));
             }
-            self.small_rows(log);
+            self.check_small_rows(log);
             self.batches(log)?;
         }
         let known: BTreeSet<LogNumber> = logs.keys().copied().collect();
-        self.leftovers(&known)
+        self.report_orphans(&known)
     }
 
     fn damage(&mut self, what: impl Into<String>) {
@@ -139,8 +139,8 @@ impl LogCheck<'_> {
             }
             true
         })?;
-        self.other_rows(&mut broken)?;
-        let next = self.format_row(&mut broken)?;
+        self.check_other_rows(&mut broken)?;
+        let next = self.check_format_row(&mut broken)?;
         broken.extend(next.zip(logs.keys().last()).and_then(|(next, last)| check_id_counter(next, *last).err()));
         for what in broken {
             self.damage(what);
@@ -149,7 +149,7 @@ impl LogCheck<'_> {
     }
 
     /// Decodes the log rows that need no further checks, and reports the malformed ones.
-    fn other_rows(&self, broken: &mut Vec<String>) -> Result<(), StorageFailure> {
+    fn check_other_rows(&self, broken: &mut Vec<String>) -> Result<(), StorageFailure> {
         self.frozen.scan(Family::State, keys::kind_range(RowKind::Role), &mut |row| {
             if LogRole::decode(row.value).is_none() {
                 broken.push(format!("the index entry {:?} for a move between log directories is malformed", row.key));
@@ -175,7 +175,7 @@ impl LogCheck<'_> {
     }
 
     /// Checks the format row, and returns the number that the next log will get.
-    fn format_row(&self, broken: &mut Vec<String>) -> Result<Option<LogNumber>, StorageFailure> {
+    fn check_format_row(&self, broken: &mut Vec<String>) -> Result<Option<LogNumber>, StorageFailure> {
         let mut next = None;
         self.frozen.scan(Family::State, keys::kind_range(RowKind::Format), &mut |row| {
             match row.value.split_first_chunk().map(|(version, number)| (version, <[u8; 4]>::try_from(number))) {
@@ -194,7 +194,7 @@ impl LogCheck<'_> {
         Ok(next)
     }
 
-    fn small_rows(&mut self, log: &DescribedLog) {
+    fn check_small_rows(&mut self, log: &DescribedLog) {
         let state = &log.state;
         if log.epochs.entries().last().is_some_and(|last| last.start > state.log_end) {
             self.of_log(log, None, format!("a leader epoch starts after the log end offset {}", state.log_end));
@@ -240,7 +240,8 @@ impl LogCheck<'_> {
         let mut chunk_bytes = vec![0; chunks.len()];
         let frozen = self.frozen;
         let counts = &mut *self.counts;
-        let mut opener = BatchOpener { ring: self.ring, skips: self.skips_envelopes, id: log.state.id, retired: None };
+        let mut opener =
+            BatchVerifier { ring: self.ring, skips: self.skips_decryption, id: log.state.id, retired: None };
         let rows = &self.rows;
         let read_bytes = self.read_bytes;
         frozen.scan(Family::Batches, range, &mut |row| {
@@ -261,7 +262,7 @@ impl LogCheck<'_> {
             let mut report = |offsets: (Offset, Offset), what: String| {
                 found.push(Finding::damage(&path, at, what).of_partition(&log.name, Some(offsets)));
             };
-            match opener.sound(frozen, batch, base) {
+            match opener.verify_batch(frozen, batch, base) {
                 Err(what) => {
                     report((base, base), what);
                     next = None;
@@ -275,7 +276,7 @@ impl LogCheck<'_> {
                         *bytes += header.size_bytes() as u64;
                     }
                     let offsets = (base, header.last_offset());
-                    for what in out_of_place(log, &header, next) {
+                    for what in position_errors(log, &header, next) {
                         report(offsets, what);
                     }
                     let marker = header.is_control().then(|| frozen.read(batch).ok());
@@ -289,7 +290,7 @@ impl LogCheck<'_> {
             }
             true
         })?;
-        found.extend(found.is_empty().then(|| miscounted(rows, log, &chunks, &chunk_bytes)).flatten());
+        found.extend(found.is_empty().then(|| find_size_mismatch(rows, log, &chunks, &chunk_bytes)).flatten());
         let state = &log.state;
         let reached = next.unwrap_or(state.log_start);
         // A log whose records were all deleted has no batches. After a damaged batch, the end is unknown.
@@ -303,7 +304,7 @@ impl LogCheck<'_> {
     }
 
     /// Reports batches left over from deleted logs. They are harmless, but worth a note.
-    fn leftovers(&mut self, known: &BTreeSet<LogNumber>) -> Result<(), StorageFailure> {
+    fn report_orphans(&mut self, known: &BTreeSet<LogNumber>) -> Result<(), StorageFailure> {
         let mut left: BTreeMap<LogNumber, u64> = BTreeMap::new();
         let (first, end) = keys::all_batches();
         let starts = std::iter::once(first).chain(known.iter().map(|log| keys::batches_end(*log)));
@@ -324,7 +325,7 @@ impl LogCheck<'_> {
 
 /// Finds the first chunk whose recorded size differs from the total of its batches. A chunk with deleted records may
 /// have fewer bytes.
-fn miscounted(rows: &Path, log: &DescribedLog, chunks: &[&Chunk], found: &[u64]) -> Option<Finding> {
+fn find_size_mismatch(rows: &Path, log: &DescribedLog, chunks: &[&Chunk], found: &[u64]) -> Option<Finding> {
     let is_wrong =
         |(chunk, bytes): &(&&Chunk, &u64)| chunk.base_offset >= log.state.log_start && chunk.bytes != **bytes;
     let (chunk, bytes) = chunks.iter().zip(found).find(is_wrong)?;
@@ -333,7 +334,7 @@ fn miscounted(rows: &Path, log: &DescribedLog, chunks: &[&Chunk], found: &[u64])
 }
 
 /// Checks the batches of one log, and tracks those whose keys were retired, which does not count as damage.
-struct BatchOpener<'a> {
+struct BatchVerifier<'a> {
     ring: Option<&'a KeyRing>,
     skips: bool,
     id: TopicIdPartition,
@@ -341,9 +342,9 @@ struct BatchOpener<'a> {
     retired: Option<(Offset, Offset)>,
 }
 
-impl BatchOpener<'_> {
+impl BatchVerifier<'_> {
     /// Reads a batch, and checks that it is valid and is the one that its row references. Returns its header as stored.
-    fn sound(&mut self, frozen: &Frozen, batch: Batch<'_>, base: Offset) -> Result<BatchHeader, String> {
+    fn verify_batch(&mut self, frozen: &ReadOnlyEngine, batch: Batch<'_>, base: Offset) -> Result<BatchHeader, String> {
         if !frozen.is_within_a_group(batch) {
             return Err("the batch's index entry points to data that is damaged or was not completely written".into());
         }
@@ -386,7 +387,7 @@ pub(super) fn open_batch(
 /// Validates a plaintext batch in full.
 pub(super) fn check_batch(bytes: &Bytes, base: Offset) -> Result<BatchHeader, String> {
     let header = check_frame(bytes, base)?;
-    match ottla_records::find_disorder(bytes).map_err(|error| error.to_string())? {
+    match ottla_records::find_out_of_order(bytes).map_err(|error| error.to_string())? {
         Some(offset_delta) => Err(format!("record {offset_delta} in the batch is out of order")),
         None => Ok(header),
     }
@@ -412,7 +413,7 @@ fn check_frame(bytes: &[u8], base: Offset) -> Result<BatchHeader, String> {
 }
 
 /// Reports problems with a valid batch's position in its log. `next` is the offset after the previous batch.
-fn out_of_place(log: &DescribedLog, header: &BatchHeader, next: Option<Offset>) -> Vec<String> {
+fn position_errors(log: &DescribedLog, header: &BatchHeader, next: Option<Offset>) -> Vec<String> {
     let state = &log.state;
     let mut wrong = Vec::new();
     if header.next_offset() > state.log_end {
@@ -466,7 +467,7 @@ fn missing_row(log: &DescribedLog, aborted: &AbortedTransaction) -> Option<Strin
 }
 
 /// Where the rows of `directory` are.
-pub(super) fn rows_folder(directory: &Path) -> PathBuf {
+pub(super) fn rows_directory(directory: &Path) -> PathBuf {
     directory.join("records").join("rows")
 }
 

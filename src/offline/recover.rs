@@ -1,8 +1,8 @@
 //! `ottla recover`: makes a stopped node the only voter of its cluster, or prepares it to join a node that was
 //! recovered this way.
 //!
-//! Invariants: nothing is written before [`Rescue::carry_out`]. The directories stay locked from the first read to the
-//! last write. The old metadata is kept in a directory next to the new metadata. No record is deleted.
+//! Invariants: nothing is written before [`PreparedRecovery::carry_out`]. The directories stay locked from the first
+//! read to the last write. The old metadata is kept in a directory next to the new metadata. No record is deleted.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -14,7 +14,7 @@ use ottla_base::env::Env;
 use ottla_base::ids::{BrokerId, KafkaUuid, PartitionIndex, TopicId};
 use ottla_encryption::{KeyRing, KeySettings};
 use ottla_metadata::{
-    ClusterImage, Member, MemberEndpoint, Recovery, StoredMetadata, StoredPayload, SurvivingCopy, VoterId,
+    ClusterImage, Member, MemberEndpoint, Recovery, StoredMetadata, StoredPayload, SurvivingReplica, VoterId,
     with_restored_producers,
 };
 use ottla_peer::Address;
@@ -25,11 +25,11 @@ use ottla_storage::meta_store::RocksMetaStore;
 use ottla_storage::survey::Survey;
 
 /// The maximum number of topics listed on one line of the plan.
-const NAMED_MAX: usize = 10;
+const LISTED_PARTITIONS_MAX: usize = 10;
 
 /// The node's role after recovery.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum RescueKind {
+pub enum NodeRecoveryKind {
     /// It is the only voter, and the other brokers keep their replicas.
     OnlyVoter,
     /// It becomes a single-node cluster.
@@ -40,7 +40,7 @@ pub enum RescueKind {
 
 /// The options of a recover command, and the settings of its node.
 pub struct RecoverRequest {
-    pub kind: RescueKind,
+    pub kind: NodeRecoveryKind,
     pub node: BrokerId,
     pub log_dirs: Vec<PathBuf>,
     pub is_controller: bool,
@@ -54,7 +54,7 @@ pub struct RecoverRequest {
 }
 
 /// A recovery that has been validated and is ready to run.
-pub struct Rescue {
+pub struct PreparedRecovery {
     env: Env,
     request: RecoverRequest,
     /// The locked directories, each with its identity.
@@ -67,25 +67,29 @@ pub struct Rescue {
     ring: Option<KeyRing>,
 }
 
-impl Rescue {
+impl PreparedRecovery {
     /// Locks and reads the directories. The error is a message for the operator.
-    pub fn examine(env: &Env, request: RecoverRequest) -> Result<Rescue, String> {
-        Rescue::examine_with_keys(env, request, &KeySettings::default())
+    pub fn examine(env: &Env, request: RecoverRequest) -> Result<PreparedRecovery, String> {
+        PreparedRecovery::examine_with_keys(env, request, &KeySettings::default())
     }
 
-    /// As [`Rescue::examine`], for directories that may be encrypted.
-    pub fn examine_with_keys(env: &Env, request: RecoverRequest, keys: &KeySettings) -> Result<Rescue, String> {
+    /// As [`PreparedRecovery::examine`], for directories that may be encrypted.
+    pub fn examine_with_keys(
+        env: &Env,
+        request: RecoverRequest,
+        keys: &KeySettings,
+    ) -> Result<PreparedRecovery, String> {
         check_settings(&request)?;
         let directories =
             request.log_dirs.iter().map(|path| lock(path, request.node)).collect::<Result<Vec<_>, _>>()?;
-        let home = metadata_home(&request.log_dirs)?;
+        let home = metadata_directory(&request.log_dirs)?;
         let ring = directory::rings(&request.log_dirs, keys)?.into_iter().flatten().next();
         let stored = match home.map(|home| read(&request.log_dirs[home], ring.as_ref())) {
             Some(Ok(stored)) => stored,
-            Some(Err(why)) if request.kind != RescueKind::Rejoin => return Err(why),
+            Some(Err(why)) if request.kind != NodeRecoveryKind::Rejoin => return Err(why),
             Some(Err(_)) | None => StoredMetadata::default(),
         };
-        if stored.image.cluster_id.is_none() && request.kind != RescueKind::Rejoin {
+        if stored.image.cluster_id.is_none() && request.kind != NodeRecoveryKind::Rejoin {
             return Err(
                 "log.dirs: none of the directories contains a metadata log. Either this node has never been a voter, \
                  or its disk was replaced. Run the command on a controller that has a metadata log"
@@ -97,11 +101,11 @@ impl Rescue {
             node: request.node,
             directories: ids.filter(|_| request.is_broker).collect(),
             kraft_version: i16::from(request.static_voters.is_empty()),
-            is_alone: request.kind == RescueKind::Alone,
+            is_alone: request.kind == NodeRecoveryKind::Alone,
             id: env.random_uuid(),
             now_ms: env.wall_ms(),
         };
-        Ok(Rescue { env: env.clone(), request, directories, home: home.unwrap_or(0), stored, recovery, ring })
+        Ok(PreparedRecovery { env: env.clone(), request, directories, home: home.unwrap_or(0), stored, recovery, ring })
     }
 
     /// What will be kept and what may be lost, for the operator.
@@ -109,7 +113,7 @@ impl Rescue {
         let node = self.request.node;
         let image = &self.stored.image;
         let mut lines = vec![self.state()];
-        if self.request.kind == RescueKind::Rejoin {
+        if self.request.kind == NodeRecoveryKind::Rejoin {
             lines.push(format!(
                 "Node {node} will move its old metadata to a directory named metadata-before-TIMESTAMP and fetch a new \
                  copy from the other controllers."
@@ -122,8 +126,9 @@ impl Rescue {
             lines.push("If another broker leads a partition, records that exist only on this node may be lost.".into());
             return lines.join("\n");
         }
-        let [in_sync, behind, missing] = [SurvivingCopy::InSync, SurvivingCopy::Behind, SurvivingCopy::Missing]
-            .map(|copy| self.recovery.partitions(image, copy));
+        let [in_sync, behind, missing] =
+            [SurvivingReplica::InSync, SurvivingReplica::Behind, SurvivingReplica::Missing]
+                .map(|copy| self.recovery.partitions(image, copy));
         let is_alone = self.recovery.is_alone;
         lines.push(match is_alone {
             true => format!(
@@ -132,12 +137,10 @@ impl Rescue {
             false => format!("Node {node} will become the only voter."),
         });
         lines.push("Kept:".into());
+        let topics = image.topics.len();
         let acls = image.acls.iter().count();
         let users = image.scram_credentials.iter().count();
-        lines.push(format!(
-            "  {} topics with their settings, {acls} ACLs and {users} SCRAM credentials",
-            image.topics.len()
-        ));
+        lines.push(format!("  {topics} topics with their settings, {acls} ACLs and {users} SCRAM credentials"));
         lines.push(format!(
             "  all records of the {} partitions that have an in-sync replica on this node",
             in_sync.len()
@@ -210,7 +213,7 @@ impl Rescue {
         let failed = |error: std::io::Error| format!("{}: {error}", folder.display());
         let open =
             || RocksMetaStore::open(&folder).and_then(|store| store.with_ring(self.ring.as_ref())).map_err(failed);
-        if self.request.kind == RescueKind::Rejoin {
+        if self.request.kind == NodeRecoveryKind::Rejoin {
             if folder.exists() {
                 progress(&format!("moving the metadata to {}", aside.display()));
                 fs::rename(&folder, &aside).map_err(failed)?;
@@ -226,7 +229,7 @@ impl Rescue {
         store.back_up(&aside).map_err(failed)?;
         progress("writing the new metadata");
         ottla_metadata::write_only_voter(&*store, &image, self.voter()).map_err(failed)?;
-        let in_sync = self.recovery.partitions(&self.stored.image, SurvivingCopy::InSync).into_iter().collect();
+        let in_sync = self.recovery.partitions(&self.stored.image, SurvivingReplica::InSync).into_iter().collect();
         for directory in self.directories.iter().filter(|directory| directory.path.join("records").is_dir()) {
             progress(&format!(
                 "advancing the high watermark to the log end offset for the in-sync replicas in {}",
@@ -267,10 +270,10 @@ impl Rescue {
             false => "A controller listed in controller.quorum.voters becomes a voter automatically.",
         };
         match self.request.kind {
-            RescueKind::Alone => "Done. Start this node with the same configuration.".into(),
-            RescueKind::Rejoin if self.request.is_controller => format!("Done. Start this node. {joins}"),
-            RescueKind::Rejoin => "Done. Start this node.".into(),
-            RescueKind::OnlyVoter => format!(
+            NodeRecoveryKind::Alone => "Done. Start this node with the same configuration.".into(),
+            NodeRecoveryKind::Rejoin if self.request.is_controller => format!("Done. Start this node. {joins}"),
+            NodeRecoveryKind::Rejoin => "Done. Start this node.".into(),
+            NodeRecoveryKind::OnlyVoter => format!(
                 "Done. Next steps:\n  1. Start this node without changing its configuration.\n  2. Format and start \
                  the nodes that have new disks.\n  3. On each controller that still has its old disk, run `ottla \
                  recover --rejoin`, then start the controller.\n{joins}\nConsumer groups and acks=all producers are \
@@ -300,12 +303,12 @@ pub(super) fn only_voter(
 fn check_settings(request: &RecoverRequest) -> Result<(), String> {
     let has_others = request.has_bootstrap_servers || request.static_voters.iter().any(|id| *id != request.node.0);
     match request.kind {
-        RescueKind::Rejoin if !has_others => Err(
+        NodeRecoveryKind::Rejoin if !has_others => Err(
             "--rejoin: neither controller.quorum.voters nor controller.quorum.bootstrap.servers lists a controller \
              to join. Specify the node's configuration file with --config"
                 .into(),
         ),
-        RescueKind::OnlyVoter | RescueKind::Alone if !request.is_controller => {
+        NodeRecoveryKind::OnlyVoter | NodeRecoveryKind::Alone if !request.is_controller => {
             Err("process.roles: this node is not a controller, so it has no metadata log to recover".into())
         }
         _ => Ok(()),
@@ -330,7 +333,7 @@ fn lock(path: &Path, node: BrokerId) -> Result<LockedDir, String> {
     Ok(locked)
 }
 
-fn metadata_home(paths: &[PathBuf]) -> Result<Option<usize>, String> {
+fn metadata_directory(paths: &[PathBuf]) -> Result<Option<usize>, String> {
     let mut home = None;
     for (index, path) in paths.iter().enumerate() {
         let survey = Survey::of(path).map_err(|error| format!("log.dirs: {}: {error}", path.display()))?;
@@ -358,8 +361,8 @@ fn named(image: &ClusterImage, partitions: &[(TopicId, PartitionIndex)]) -> Stri
     let name = |of_topic: &[(TopicId, PartitionIndex)]| {
         Some(format!("{} ({})", image.topics.by_id(of_topic.first()?.0)?.name, of_topic.len()))
     };
-    let names = of_topics().take(NAMED_MAX).filter_map(name).collect::<Vec<_>>().join(", ");
-    match of_topics().count().saturating_sub(NAMED_MAX) {
+    let names = of_topics().take(LISTED_PARTITIONS_MAX).filter_map(name).collect::<Vec<_>>().join(", ");
+    match of_topics().count().saturating_sub(LISTED_PARTITIONS_MAX) {
         0 => names,
         more => format!("{names} and {more} more topics"),
     }

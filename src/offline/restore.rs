@@ -9,7 +9,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
 
-use super::directory::{HARMLESS, directories, remove};
+use super::directory::{IGNORED_ENTRIES, directories, remove};
 use super::verify::verify_unlocked;
 use ottla_storage::backups::{self, Manifest};
 use ottla_storage::dirs::RESTORED;
@@ -45,7 +45,7 @@ pub fn check_restore(folder: &Path, targets: &[PathBuf]) -> Result<Manifest, Str
         ));
     }
     for (source, target) in manifest.folders(folder).zip(targets) {
-        leftovers(&source, target).map_err(|error| failed(target, error))?;
+        report_orphans(&source, target).map_err(|error| failed(target, error))?;
     }
     Ok(manifest)
 }
@@ -92,18 +92,18 @@ pub fn is_backup(folder: &Path) -> bool {
 
 /// The approximate size of the files below `folders`, which may be changing.
 pub fn stored_bytes(folders: &[impl AsRef<Path>]) -> u64 {
-    folders.iter().map(|folder| bytes_below(folder.as_ref(), u64::MAX)).sum()
+    folders.iter().map(|folder| tree_size_bytes(folder.as_ref(), u64::MAX)).sum()
 }
 
 /// As [`stored_bytes`], without hard-linked files.
 pub fn own_bytes(folder: &Path) -> u64 {
-    bytes_below(folder, 1)
+    tree_size_bytes(folder, 1)
 }
 
-fn bytes_below(folder: &Path, names_max: u64) -> u64 {
+fn tree_size_bytes(folder: &Path, names_max: u64) -> u64 {
     let bytes = |entry: fs::DirEntry| match entry.metadata() {
         _ if entry.file_name() == backups::STAGING => 0,
-        Ok(found) if found.is_dir() => bytes_below(&entry.path(), names_max),
+        Ok(found) if found.is_dir() => tree_size_bytes(&entry.path(), names_max),
         Ok(found) if found.nlink() <= names_max => found.len(),
         _ => 0,
     };
@@ -115,7 +115,7 @@ fn failed(target: &Path, error: io::Error) -> String {
 }
 
 /// What an interrupted restore of `source` has left in `target`. Fails if the directory has anything else.
-fn leftovers(source: &Path, target: &Path) -> io::Result<Vec<PathBuf>> {
+fn report_orphans(source: &Path, target: &Path) -> io::Result<Vec<PathBuf>> {
     if !target.join(UNFINISHED_RESTORE).exists() {
         return backups::prepare(target).map(|()| Vec::new());
     }
@@ -123,7 +123,7 @@ fn leftovers(source: &Path, target: &Path) -> io::Result<Vec<PathBuf>> {
     for entry in fs::read_dir(target)? {
         let name = entry?.file_name();
         let is_copy = match name.to_str() {
-            Some(name) if name == UNFINISHED_RESTORE || HARMLESS.contains(&name) => continue,
+            Some(name) if name == UNFINISHED_RESTORE || IGNORED_ENTRIES.contains(&name) => continue,
             // A different identity belongs to a broker that predates the marker and has run here since.
             Some(IDENTITY) => fs::read(source.join(IDENTITY))?.starts_with(&fs::read(target.join(IDENTITY))?),
             _ => name == RESTORED || source.join(&name).exists(),
@@ -157,7 +157,7 @@ fn take(source: &Path, target: &Path) -> io::Result<File> {
     }
     mark.sync_all()?;
     File::open(target)?.sync_all()?;
-    for old in leftovers(source, target)? {
+    for old in report_orphans(source, target)? {
         remove(&old)?;
     }
     Ok(mark)
@@ -167,9 +167,9 @@ fn put_back(source: &Path, target: &Path) -> io::Result<()> {
     copy_tree(source, target, &|name| name != IDENTITY)?;
     // Records acknowledged since the backup are missing, so the broker must not claim a clean shutdown.
     fs::write(target.join(RESTORED), [])?;
-    backups::close_and_sync(target)?;
+    backups::restrict_and_sync(target)?;
     fs::copy(source.join(IDENTITY), target.join(IDENTITY))?;
-    backups::close_and_sync(target).map(drop)
+    backups::restrict_and_sync(target).map(drop)
 }
 
 fn copy_tree(source: &Path, target: &Path, wanted: &dyn Fn(&str) -> bool) -> io::Result<()> {
@@ -181,7 +181,7 @@ fn copy_tree(source: &Path, target: &Path, wanted: &dyn Fn(&str) -> bool) -> io:
             backups::prepare(&to)?;
             copy_tree(&from, &to, &|_| true)?;
         } else if entry.file_name().to_str().is_some_and(wanted) {
-            backups::copy_with_time(&from, &to)?;
+            backups::copy_with_mtime(&from, &to)?;
         }
     }
     Ok(())

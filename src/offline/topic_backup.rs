@@ -14,18 +14,18 @@ use bytes::Bytes;
 use super::directory;
 use super::logs::open_batch;
 use super::proof::ErasureClaim;
-use ottla_admin::jobs::{JobAction, JobDetails, JobEnd};
+use ottla_admin::jobs::{JobAction, JobDetails, JobEndOffset};
 use ottla_base::ids::{BrokerId, Offset, PartitionIndex, ProducerId, TopicId, TopicIdPartition, internal_topics};
 use ottla_base::ids::{JOB_ARCHIVE_TOPIC, LeaderEpoch, WallMillis};
 use ottla_coordinator::GroupRecord;
 use ottla_encryption::{KeyRing, KeySettings};
 use ottla_metadata::{ClusterImage, ResourceKind, SettingMap, Topic};
 use ottla_records::clean::AbortedRanges;
-use ottla_records::{BatchHeader, Erasures, Record, RecordChoice};
+use ottla_records::{BatchHeader, BatchRecordSelection, Erasures, Record};
 use ottla_storage::aborted::{AbortedSearch, AbortedTransaction};
 use ottla_storage::backups::Manifest;
 use ottla_storage::dirs::{Identity, LockedDir};
-use ottla_storage::engine::{Frozen, Row};
+use ottla_storage::engine::{ReadOnlyEngine, Row};
 use ottla_storage::envelope;
 use ottla_storage::findings::Severity;
 use ottla_storage::keys::{self, Family, Key, LogNumber, RowKind};
@@ -56,7 +56,7 @@ pub struct LogCopy {
     pub offsets: Range<Offset>,
     /// The approximate size of its batches.
     pub bytes: u64,
-    directory: Arc<CopiedDir>,
+    directory: Arc<BackupDataDir>,
     id: TopicIdPartition,
     number: LogNumber,
     log_end: Offset,
@@ -69,12 +69,12 @@ pub struct LogCopy {
 }
 
 /// A data directory in a backup.
-struct CopiedDir {
+struct BackupDataDir {
     path: PathBuf,
     identity: Identity,
     /// `None` for the directory of a stopped node.
     manifest: Option<Manifest>,
-    frozen: Frozen,
+    frozen: ReadOnlyEngine,
     /// `None` unless the metadata of a controller is in it.
     image: Option<ClusterImage>,
     ring: Option<KeyRing>,
@@ -99,7 +99,7 @@ impl TopicBackup {
             return Err(format!("--topic {name}: an internal topic cannot be restored individually"));
         }
         let directories = open_directories(backups, keys)?;
-        let (image, topic) = newest_with(&directories, name)?;
+        let (image, topic) = newest_image_with(&directories, name)?;
         let mut notes = Vec::new();
         let mut logs = best_copies(&directories, topic, &mut notes)?;
         let images = directories.iter().filter_map(|directory| directory.image.as_ref());
@@ -112,7 +112,7 @@ impl TopicBackup {
         if let Some(journals) = image.topics.by_name(internal_topics::CONSUMER_OFFSETS).filter(|_| with_groups) {
             // A backup from after the deletion has the tombstones of the topic's offsets.
             let is_later =
-                |it: &CopiedDir| it.node_image(&directories).is_some_and(|own| own.topics.was_deleted(topic.id));
+                |it: &BackupDataDir| it.node_image(&directories).is_some_and(|own| own.topics.was_deleted(topic.id));
             let earlier: Vec<_> = directories.iter().filter(|directory| !is_later(directory)).cloned().collect();
             let journals = best_copies(&earlier, journals, &mut notes);
             for journal in
@@ -168,7 +168,7 @@ pub fn apply_job(backup: &mut TopicBackup, cluster_id: &str, job: &JobDetails) -
     }
     let mut job = job.clone();
     if !is_same {
-        let unbounded = |partition| JobEnd { partition, end: Offset::MAX, epoch: LeaderEpoch::MAX };
+        let unbounded = |partition| JobEndOffset { partition, end: Offset::MAX, epoch: LeaderEpoch::MAX };
         job.topic_id = backup.id.to_string();
         job.ends = (0..backup.logs.len() as i32).map(unbounded).collect();
     }
@@ -183,7 +183,7 @@ pub fn apply_job(backup: &mut TopicBackup, cluster_id: &str, job: &JobDetails) -
     Ok(())
 }
 
-fn open_directories(backups: &[PathBuf], keys: &KeySettings) -> Result<Vec<Arc<CopiedDir>>, String> {
+fn open_directories(backups: &[PathBuf], keys: &KeySettings) -> Result<Vec<Arc<BackupDataDir>>, String> {
     let mut paths = Vec::new();
     let mut manifests = Vec::new();
     let mut seen = BTreeSet::new();
@@ -195,9 +195,9 @@ fn open_directories(backups: &[PathBuf], keys: &KeySettings) -> Result<Vec<Arc<C
         paths.extend(directory::directories(std::slice::from_ref(backup))?);
         manifests.resize(paths.len(), manifest);
     }
-    let mut directories: Vec<Arc<CopiedDir>> = Vec::new();
+    let mut directories: Vec<Arc<BackupDataDir>> = Vec::new();
     for ((path, manifest), ring) in paths.iter().zip(manifests).zip(directory::rings(&paths, keys)?) {
-        let opened = CopiedDir::open(path, manifest, ring).map_err(|why| format!("{}: {why}", path.display()))?;
+        let opened = BackupDataDir::open(path, manifest, ring).map_err(|why| format!("{}: {why}", path.display()))?;
         if let Some(other) = directories.iter().find(|it| it.identity.cluster_id != opened.identity.cluster_id) {
             return Err(format!("{} and {} belong to different clusters", other.path.display(), path.display()));
         }
@@ -207,7 +207,10 @@ fn open_directories(backups: &[PathBuf], keys: &KeySettings) -> Result<Vec<Arc<C
 }
 
 /// The newest metadata that has the topic.
-fn newest_with<'a>(directories: &'a [Arc<CopiedDir>], name: &str) -> Result<(&'a ClusterImage, &'a Topic), String> {
+fn newest_image_with<'a>(
+    directories: &'a [Arc<BackupDataDir>],
+    name: &str,
+) -> Result<(&'a ClusterImage, &'a Topic), String> {
     let images = || directories.iter().filter_map(|directory| directory.image.as_ref());
     let found = || images().filter_map(|image| Some((image, &**image.topics.by_name(name)?)));
     match found().max_by_key(|(image, _)| image.index.next_offset) {
@@ -224,7 +227,11 @@ fn newest_with<'a>(directories: &'a [Arc<CopiedDir>], name: &str) -> Result<(&'a
 }
 
 /// Chooses a copy of each partition: in-sync replicas first, then the most committed records, then the newest.
-fn best_copies(directories: &[Arc<CopiedDir>], topic: &Topic, notes: &mut Vec<String>) -> Result<Vec<LogCopy>, String> {
+fn best_copies(
+    directories: &[Arc<BackupDataDir>],
+    topic: &Topic,
+    notes: &mut Vec<String>,
+) -> Result<Vec<LogCopy>, String> {
     let mut copies: BTreeMap<PartitionIndex, Vec<LogCopy>> = BTreeMap::new();
     for directory in directories {
         for (partition, copy) in directory.logs_of(topic.id)? {
@@ -276,23 +283,24 @@ fn best_copies(directories: &[Arc<CopiedDir>], topic: &Topic, notes: &mut Vec<St
     Ok(best)
 }
 
-impl CopiedDir {
-    fn open(path: &Path, manifest: Option<Manifest>, ring: Option<KeyRing>) -> Result<CopiedDir, String> {
+impl BackupDataDir {
+    fn open(path: &Path, manifest: Option<Manifest>, ring: Option<KeyRing>) -> Result<BackupDataDir, String> {
         let _lock = directory::lock(path)?;
         let identity = Identity::read(path)?.ok_or("meta.properties is missing")?;
         let mut findings = Vec::new();
         let image = directory::metadata(path, ring.as_ref(), &mut findings)?.map(|stored| stored.image);
-        let frozen = Frozen::open(&path.join("records"), false, &mut findings).map_err(|failure| failure.0)?;
+        let frozen = ReadOnlyEngine::open(&path.join("records"), false, &mut findings).map_err(|failure| failure.0)?;
         if let Some(damage) = findings.iter().find(|finding| finding.severity == Severity::Damage) {
             return Err(format!("corrupt data (run ottla verify): {damage}"));
         }
         let image = image.filter(|image| !image.cluster_id.is_none());
-        Ok(CopiedDir { path: path.to_owned(), identity, manifest, frozen, image, ring, _lock })
+        Ok(BackupDataDir { path: path.to_owned(), identity, manifest, frozen, image, ring, _lock })
     }
 
     /// The metadata in the same backup as this directory, if its node is a controller.
-    fn node_image<'a>(&self, directories: &'a [Arc<CopiedDir>]) -> Option<&'a ClusterImage> {
-        let backup_of = |it: &CopiedDir| (it.identity.node_id, it.manifest.as_ref().map(|manifest| manifest.begun_ms));
+    fn node_image<'a>(&self, directories: &'a [Arc<BackupDataDir>]) -> Option<&'a ClusterImage> {
+        let backup_of =
+            |it: &BackupDataDir| (it.identity.node_id, it.manifest.as_ref().map(|manifest| manifest.begun_ms));
         directories.iter().filter(|other| backup_of(other) == backup_of(self)).find_map(|other| other.image.as_ref())
     }
 
@@ -359,7 +367,7 @@ impl LogCopy {
     /// Returns the next batches with committed records, possibly none, and advances `from` past them. `from` starts at
     /// 0, and has reached the end of [`LogCopy::offsets`] when everything is read.
     pub fn read(&self, from: &mut Offset) -> Result<Vec<(BatchHeader, Bytes)>, String> {
-        let CopiedDir { frozen, .. } = &*self.directory;
+        let BackupDataDir { frozen, .. } = &*self.directory;
         let first = *from;
         let end = self.offsets.end;
         let mut batches = Vec::new();
@@ -389,7 +397,7 @@ impl LogCopy {
     }
 
     fn batch(&self, row: &Row<'_>) -> Result<(BatchHeader, Bytes), String> {
-        let CopiedDir { path, frozen, ring, .. } = &*self.directory;
+        let BackupDataDir { path, frozen, ring, .. } = &*self.directory;
         let found = keys::base_of_batch(self.number, row.key).zip(row.batch());
         let (base, place) = found.ok_or_else(|| self.directory.damaged("a batch has a malformed index entry"))?;
         let damaged = |why| self.directory.damaged(&format!("batch at offset {base}: {why}"));
@@ -406,7 +414,7 @@ impl LogCopy {
 
     /// True if one of its batches is encrypted. Reads up to that batch, and nothing in a backup without keys.
     fn is_encrypted(&self) -> bool {
-        let CopiedDir { frozen, ring, .. } = &*self.directory;
+        let BackupDataDir { frozen, ring, .. } = &*self.directory;
         let mut is_found = false;
         if ring.as_ref().is_some_and(|ring| ring.topics().contains(&self.id.topic)) {
             let range = (keys::batch(self.number, 0), keys::batches_end(self.number));
@@ -454,7 +462,7 @@ impl LogCopy {
             ControlFlow::Continue(())
         };
         let mut from = 0;
-        let choice = RecordChoice::since(self.offsets.start);
+        let choice = BatchRecordSelection::since(self.offsets.start);
         while from < self.offsets.end {
             for (_, batch) in self.read(&mut from)? {
                 let malformed = ottla_records::visit_records(&batch, &choice, &mut replay);

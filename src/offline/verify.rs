@@ -10,12 +10,12 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use super::directory::{self, Names};
-use super::logs::{LogCheck, rows_folder};
+use super::logs::{LogCheck, rows_directory};
 use ottla_base::ids::KafkaUuid;
-use ottla_encryption::{KeyRing, KeySettings, RING_NOTE_FILE};
+use ottla_encryption::{KeyRing, KeySettings, RING_MARKER_FILE};
 use ottla_metadata::StoredMetadata;
 use ottla_storage::dirs::Identity;
-use ottla_storage::engine::{Frozen, FrozenStore};
+use ottla_storage::engine::{ReadOnlyEngine, ReadOnlyMetaStore};
 use ottla_storage::findings::{Finding, Severity};
 
 /// Totals of the data that was verified.
@@ -45,15 +45,15 @@ impl Report {
 /// Examines data directories of one node, or a backup of them. The error says why that is not possible, for example
 /// because a broker is running on one.
 pub fn verify(paths: &[PathBuf]) -> Result<Report, String> {
-    verify_counting(paths, &AtomicU64::default())
+    verify_with_progress(paths, &AtomicU64::default())
 }
 
 /// As [`verify`]; adds to `read_bytes` as it goes. Records are read twice: as the value log, and as batches.
-pub fn verify_counting(paths: &[PathBuf], read_bytes: &AtomicU64) -> Result<Report, String> {
+pub fn verify_with_progress(paths: &[PathBuf], read_bytes: &AtomicU64) -> Result<Report, String> {
     verify_with_keys(paths, Some(&KeySettings::default()), read_bytes)
 }
 
-/// As [`verify_counting`], for directories that may be encrypted. Without `keys`, only the checksums of what is
+/// As [`verify_with_progress`], for directories that may be encrypted. Without `keys`, only the checksums of what is
 /// encrypted are checked.
 pub fn verify_with_keys(
     paths: &[PathBuf],
@@ -75,7 +75,7 @@ pub(super) fn verify_unlocked(
     let mut metadata: Option<(PathBuf, StoredMetadata)> = None;
     let rings = keys.map_or_else(|| Ok(vec![None; paths.len()]), |keys| directory::rings(paths, keys))?;
     for (path, ring) in paths.iter().zip(&rings) {
-        let read = match ring.is_none() && path.join(RING_NOTE_FILE).exists() {
+        let read = match ring.is_none() && path.join(RING_MARKER_FILE).exists() {
             true => check_without_keys(path, &mut report.findings).map(|()| None),
             false => directory::metadata(path, ring.as_ref(), &mut report.findings),
         };
@@ -97,7 +97,7 @@ pub(super) fn verify_unlocked(
             Ok(None) => vec!["the file is missing".to_owned()],
             Ok(Some(identity)) => {
                 let has_logs = report.counts.logs > logs_before;
-                let mut wrong = Vec::from_iter(check_text(&file, &identity));
+                let mut wrong = Vec::from_iter(check_meta_properties(&file, &identity));
                 if let Some((home, stored)) = &metadata {
                     wrong.extend(check_identity(&identity, stored, home == path, has_logs));
                 }
@@ -116,14 +116,14 @@ fn check_without_keys(path: &Path, findings: &mut Vec<Finding>) -> Result<(), St
         without keys";
     findings.push(Finding::note(path, None, what));
     let folder = path.join("metadata");
-    let check = |store: FrozenStore| store.check_files(findings).and_then(|()| store.rows().map(drop));
-    if folder.is_dir() { FrozenStore::open(&folder).and_then(check).map_err(|failure| failure.0) } else { Ok(()) }
+    let check = |store: ReadOnlyMetaStore| store.check_files(findings).and_then(|()| store.rows().map(drop));
+    if folder.is_dir() { ReadOnlyMetaStore::open(&folder).and_then(check).map_err(|failure| failure.0) } else { Ok(()) }
 }
 
 fn check_records(path: &Path, names: &Names, ring: Option<&KeyRing>, report: &mut Report, read_bytes: &AtomicU64) {
     let Report { counts, findings } = report;
     let records = path.join("records");
-    let frozen = match Frozen::open_counting(&records, true, findings, read_bytes) {
+    let frozen = match ReadOnlyEngine::open_counting(&records, true, findings, read_bytes) {
         Ok(frozen) => frozen,
         Err(failure) => {
             findings.push(Finding::damage(&records, None, format!("cannot open: {}", failure.0)));
@@ -131,9 +131,9 @@ fn check_records(path: &Path, names: &Names, ring: Option<&KeyRing>, report: &mu
         }
     };
     let checked = frozen.check_tables(findings).and_then(|()| {
-        let rows = rows_folder(path);
-        let skips_envelopes = ring.is_none() && path.join(RING_NOTE_FILE).exists();
-        LogCheck { frozen: &frozen, rows, names, ring, skips_envelopes, findings, counts, read_bytes }.run()
+        let rows = rows_directory(path);
+        let skips_decryption = ring.is_none() && path.join(RING_MARKER_FILE).exists();
+        LogCheck { frozen: &frozen, rows, names, ring, skips_decryption, findings, counts, read_bytes }.run()
     });
     if let Err(failure) = checked {
         report.findings.push(Finding::damage(&records, None, failure.0));
@@ -141,7 +141,7 @@ fn check_records(path: &Path, names: &Names, ring: Option<&KeyRing>, report: &mu
 }
 
 /// `meta.properties` has no checksum: it must be exactly what we write.
-fn check_text(file: &Path, identity: &Identity) -> Option<String> {
+fn check_meta_properties(file: &Path, identity: &Identity) -> Option<String> {
     let text = std::fs::read_to_string(file).unwrap_or_default();
     // Kafka's own tool starts the file with an empty comment and the date.
     (text != identity.text() && !text.starts_with("#\n#")).then(|| "the file is damaged or was edited".to_owned())

@@ -24,7 +24,7 @@ impl ArchivedJobs {
             wanted.remove(&topic);
             archive.loaded.lock().insert(topic, (after, jobs.clone()));
         }
-        partitions.of_topic(topic).iter().for_each(|partition| partition.follow_archived(after, &jobs));
+        partitions.of_topic(topic).iter().for_each(|partition| partition.apply_archived_jobs(after, &jobs));
     }
 
     /// Frees the jobs that every log of their topic has completed. Returns false if some are still needed.

@@ -18,7 +18,7 @@ use super::registry::Partitions;
 use ottla_base::env::{Env, SupervisedProgress};
 use ottla_base::ids::TopicIdPartition;
 use ottla_config::{BrokerSettings, Config};
-use ottla_storage::key_offsets::KeyOffsets;
+use ottla_storage::key_offsets::OffsetMap;
 
 /// How often `log.cleaner.threads` is checked while it is 0.
 const IDLE: Duration = Duration::from_secs(15);
@@ -118,7 +118,7 @@ impl Cleaner {
                 let keys_bytes = usize::try_from(broker.log_cleaner_dedupe_buffer_size).unwrap_or(0);
                 let keys_bytes = keys_bytes.min(self.env.memory().shares().compaction_bytes) / threads;
                 let seed = [self.env.random_u64(), self.env.random_u64()];
-                let keys = KeyOffsets::new(keys_bytes, broker.log_cleaner_io_buffer_load_factor, seed);
+                let keys = OffsetMap::new(keys_bytes, broker.log_cleaner_io_buffer_load_factor, seed);
                 let progress = match failed.get(&partition.id()) {
                     Some(failure) => failure.progress.clone(),
                     None => SupervisedProgress::new(&self.env, format!("log compaction of {partition:?}")),

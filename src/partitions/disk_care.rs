@@ -17,14 +17,14 @@ use super::partition::Partition;
 use super::private_fields;
 use super::registry::Partitions;
 use super::repairs::{RETRY_PAUSE, Repairs, log_ends};
-use super::stall_watch::StallWatch;
-use ottla_base::env::{Env, SupervisedProgress, spawn_vital};
+use super::stall_watch::DiskStallWatchdog;
+use ottla_base::env::{Env, SupervisedProgress, spawn_critical};
 use ottla_base::ids::{BrokerId, Offset, TopicIdPartition, WallMillis};
 use ottla_config::{Config, later_settings};
 use ottla_metadata::Metadata;
 use ottla_peer::Connector;
-use ottla_storage::dirs::{DataDir, DirCare};
-use ottla_storage::engine::{EngineLayout, LayoutFigures};
+use ottla_storage::dirs::{DataDir, DirMaintenance};
+use ottla_storage::engine::{EngineLayout, LayoutStats};
 
 /// The delay before the scrubber's first pass, so that it does not compete with startup for the disk.
 const FIRST_SCRUB: Duration = Duration::from_secs(2);
@@ -34,7 +34,7 @@ const REBUILD_RETRY: Duration = Duration::from_secs(600);
 
 /// The disk health of a broker. These are not methods of [`Partitions`], because that type is exported.
 #[derive(Clone, Copy)]
-pub struct DiskCare<'a>(pub &'a Partitions);
+pub struct DiskMaintenance<'a>(pub &'a Partitions);
 
 /// A replica with offsets that cannot be read.
 #[derive(Clone, Debug)]
@@ -79,16 +79,16 @@ pub struct DirectorySpace {
     pub reserve_bytes: u64,
 }
 
-impl<'a> DiskCare<'a> {
+impl<'a> DiskMaintenance<'a> {
     fn health(self) -> &'a DiskHealth {
         &self.0.replication().health
     }
 
     /// The disk space of each online directory as of its last check. Never waits for a disk.
-    pub fn spaces(self) -> Vec<DirectorySpace> {
+    pub fn disk_usage(self) -> Vec<DirectorySpace> {
         let online = self.0.log_dirs().open.iter().filter(|directory| directory.engine().failure().is_none());
         let measured = online.filter_map(|directory| {
-            let space = DirCare(directory).last_space()?;
+            let space = DirMaintenance(directory).last_space()?;
             Some(DirectorySpace {
                 path: absolute(&directory.path),
                 free_bytes: space.usable_bytes,
@@ -101,7 +101,7 @@ impl<'a> DiskCare<'a> {
 
     /// When this node's last successful backup began; `None` if no directory has recorded one.
     pub fn last_backup_ms(self) -> Option<WallMillis> {
-        self.0.log_dirs().open.iter().filter_map(|directory| DirCare(directory).last_backup_ms()).max()
+        self.0.log_dirs().open.iter().filter_map(|directory| DirMaintenance(directory).last_backup_ms()).max()
     }
 
     /// Starts the tasks of every directory.
@@ -110,20 +110,20 @@ impl<'a> DiskCare<'a> {
         for directory in &self.0.log_dirs().open {
             let parts = || (env.clone(), directory.clone(), self.0.clone(), metadata.clone(), config.clone());
             let (of_task, directory, partitions, metadata, config) = parts();
-            spawn_vital(
+            spawn_critical(
                 env,
                 "disk watchdog",
-                StallWatch { env: of_task, directory, partitions, metadata, config }.run(),
+                DiskStallWatchdog { env: of_task, directory, partitions, metadata, config }.run(),
             );
             let (of_task, directory, partitions, metadata, config) = parts();
             let connector = connector.clone();
-            spawn_vital(
+            spawn_critical(
                 env,
                 "repair",
                 Repairs { env: of_task, directory, partitions, metadata, connector, config }.run(),
             );
             let (of_task, directory, partitions, _, config) = parts();
-            spawn_vital(env, "scrubber", scrub(of_task, directory, partitions, config));
+            spawn_critical(env, "scrubber", scrub(of_task, directory, partitions, config));
         }
     }
 
@@ -152,7 +152,7 @@ impl<'a> DiskCare<'a> {
         let open = &self.0.log_dirs().open;
         let mut report = DiskReport::default();
         for directory in open {
-            let care = DirCare(directory);
+            let care = DirMaintenance(directory);
             let path = || absolute(&directory.path);
             report.faults.extend(health.faults.lock().get(&directory.id).map(|fault| (path(), *fault)));
             report.damaged_indexes.extend(care.index_damage().map(|why| (path(), why)));
@@ -179,7 +179,7 @@ impl<'a> DiskCare<'a> {
         let passes = |directory: &Arc<DataDir>| health.scrub_passes.lock().get(&directory.id).copied().unwrap_or(0);
         DiskCounters {
             stalls: of(&counters.stalls),
-            damaged_files: log_dirs.open.iter().map(|directory| DirCare(directory).damage_counts().found).sum(),
+            damaged_files: log_dirs.open.iter().map(|directory| DirMaintenance(directory).damage_counts().found).sum(),
             repaired_ranges: of(&counters.repaired_ranges),
             rebuilt_replicas: of(&counters.rebuilt_replicas),
             scrubbed_bytes: of(&counters.scrubbed_bytes),
@@ -188,9 +188,9 @@ impl<'a> DiskCare<'a> {
     }
 
     /// The layout statistics, summed over all directories.
-    pub fn layout(self) -> LayoutFigures {
+    pub fn layout(self) -> LayoutStats {
         let each = self.0.log_dirs().open.iter().map(|directory| EngineLayout(directory.engine()).figures());
-        each.fold(LayoutFigures::default(), |sum, one| LayoutFigures {
+        each.fold(LayoutStats::default(), |sum, one| LayoutStats {
             unsorted_bytes: sum.unsorted_bytes + one.unsorted_bytes,
             held_bytes: sum.held_bytes + one.held_bytes,
             waited: std::array::from_fn(|class| sum.waited[class] + one.waited[class]),
@@ -209,8 +209,8 @@ impl<'a> DiskCare<'a> {
     }
 
     /// The age of the oldest unfinished read or write in any directory.
-    pub fn oldest_io(self) -> Duration {
-        let ages = self.0.log_dirs().online().map(|directory| DirCare(directory).io_ages());
+    pub fn oldest_io_age(self) -> Duration {
+        let ages = self.0.log_dirs().online().map(|directory| DirMaintenance(directory).io_ages());
         ages.map(|ages| ages.writes.max(ages.reads)).max().unwrap_or_default()
     }
 
@@ -220,7 +220,7 @@ impl<'a> DiskCare<'a> {
     }
 
     /// Records which data directories of a follower are full, according to its fetch request. Ignores consumers.
-    pub fn note_full_directories(self, follower: BrokerId, request: &FetchRequest) {
+    pub fn record_full_directories(self, follower: BrokerId, request: &FetchRequest) {
         if follower.0 >= 0 && follower != self.0.node() && self.0.replication().active().contains(follower) {
             self.health().full_directories.note_fetch(follower, private_fields::full_directories(request));
         }
@@ -260,10 +260,11 @@ impl<'a> DiskCare<'a> {
         let began = self.0.replication().began;
         loop {
             for directory in &log_dirs.open {
-                let Some(why) = DirCare(directory).index_damage() else { continue };
+                let Some(why) = DirMaintenance(directory).index_damage() else { continue };
                 let of_check = directory.clone();
                 let is_postponed = log_dirs.has_failed_rebuild && env.now() < began + REBUILD_RETRY;
-                let is_possible = move || DirCare(&of_check).can_read() && DirCare(&of_check).has_room_for_rebuild();
+                let is_possible =
+                    move || DirMaintenance(&of_check).can_read() && DirMaintenance(&of_check).has_space_for_rebuild();
                 if !is_postponed && env.priority_blocking(is_possible).await {
                     log_dirs.is_rebuilding.store(true, Ordering::Relaxed);
                     return format!(
@@ -276,7 +277,7 @@ impl<'a> DiskCare<'a> {
         }
     }
 
-    /// True once [`DiskCare::index_rebuild_due`] has returned.
+    /// True once [`DiskMaintenance::index_rebuild_due`] has returned.
     pub fn is_rebuilding_index(self) -> bool {
         self.0.log_dirs().is_rebuilding.load(Ordering::Relaxed)
     }
@@ -295,8 +296,8 @@ impl<'a> DiskCare<'a> {
         // Logs that are released from their partitions no longer change, so after the close they match what is on disk.
         let logs: Vec<_> = self.0.all().iter().flat_map(|partition| partition.release()).collect();
         log_dirs.close(true);
-        for directory in log_dirs.open.iter().filter(|directory| DirCare(directory).index_damage().is_some()) {
-            if let Err(reason) = DirCare(directory).rebuild_index(&logs) {
+        for directory in log_dirs.open.iter().filter(|directory| DirMaintenance(directory).index_damage().is_some()) {
+            if let Err(reason) = DirMaintenance(directory).rebuild_index(&logs) {
                 let path = directory.path.display();
                 tracing::error!(%path, reason, "cannot rebuild the index of a log directory");
             }
@@ -320,7 +321,7 @@ async fn scrub(env: Env, directory: Arc<DataDir>, partitions: Partitions, config
             continue;
         }
         let of_step = directory.clone();
-        match env.priority_blocking(move || DirCare(&of_step).scrub(rate)).await {
+        match env.priority_blocking(move || DirMaintenance(&of_step).scrub(rate)).await {
             Ok((bytes, is_complete)) => {
                 progress.finish();
                 health.counters.scrubbed_bytes.fetch_add(bytes, Ordering::Relaxed);

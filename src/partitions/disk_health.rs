@@ -102,7 +102,7 @@ pub(crate) struct DiskHealth {
 
 impl DiskHealth {
     /// Reports that a read of these offsets has failed. Returns false if the replica is known to be beyond repair.
-    pub(crate) fn suspect(&self, id: TopicIdPartition, offsets: Range<Offset>) -> bool {
+    pub(crate) fn mark_suspect(&self, id: TopicIdPartition, offsets: Range<Offset>) -> bool {
         let is_repairable = {
             let mut replicas = self.replicas.lock();
             let damage = replicas.entry(id).or_default();
@@ -145,12 +145,12 @@ impl DiskHealth {
     }
 
     /// Triggers a reassignment of the fetchers, and a reload of the coordinator of `resumed` if this broker leads it.
-    pub(crate) fn note_withdrawal_change(&self, resumed: Option<TopicIdPartition>) {
+    pub(crate) fn record_withdrawal_change(&self, resumed: Option<TopicIdPartition>) {
         self.resumed.lock().extend(resumed);
         self.withdrawals_changed.notify_one();
     }
 
-    /// Waits for [`DiskHealth::note_withdrawal_change`], and returns the partitions that have resumed.
+    /// Waits for [`DiskHealth::record_withdrawal_change`], and returns the partitions that have resumed.
     pub(crate) async fn withdrawal_changes(&self) -> BTreeSet<TopicIdPartition> {
         self.withdrawals_changed.notified().await;
         std::mem::take(&mut self.resumed.lock())

@@ -13,18 +13,18 @@ use futures_util::future::join_all;
 use super::registry::Partitions;
 use ottla_base::env::Env;
 use ottla_base::ids::KafkaUuid;
-use ottla_storage::dirs::{DataDir, DirCare};
+use ottla_storage::dirs::{DataDir, DirMaintenance};
 
 /// The longest interval between two free-space checks. The directory itself counts the bytes written in between.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// The monitoring task.
-pub struct DiskWatch {
+pub struct DiskMonitor {
     pub env: Env,
     pub partitions: Partitions,
 }
 
-impl DiskWatch {
+impl DiskMonitor {
     /// Monitors the directories forever.
     pub async fn run(self) {
         let spaces = join_all(self.partitions.log_dirs().open.iter().map(|directory| self.watch_space(directory)));
@@ -49,7 +49,7 @@ impl DiskWatch {
             let is_metadata_blocked = self.partitions.replication().health.is_metadata_blocked.load(Ordering::Relaxed);
             let of_check = Arc::clone(directory);
             let check = move || {
-                DirCare(&of_check).tend_ballast(is_metadata_blocked);
+                DirMaintenance(&of_check).maintain_ballast(is_metadata_blocked);
                 of_check.check_free_space();
                 of_check.fit_caches();
             };

@@ -214,7 +214,7 @@ impl Fetch {
     pub fn note_synced(&self) {
         let Some(follower) = self.params.follower else { return };
         for (partition, wanted) in self.hosted() {
-            partition.note_follower_sync(
+            partition.record_follower_sync(
                 &self.read_request(wanted, 0, self.params.bytes_max).without_records(),
                 &wanted.of_follower(follower),
             );
@@ -226,7 +226,7 @@ impl Fetch {
     pub fn idle(&self, reads: &Reads) -> Vec<bool> {
         let is_idle = |((partition, wanted), read): (&FetchTarget, &Result<Read, ErrorCode>)| {
             let (Ok(partition), Ok(read)) = (partition, read) else { return false };
-            let is_level = |(id, _)| !self.is_behind(partition, wanted) && partition.is_level_with(id);
+            let is_level = |(id, _)| !self.is_behind(partition, wanted) && partition.is_follower_at_end(id);
             wanted.offset >= read.offsets.bound(self.params.isolation)
                 && !read.is_special()
                 && self.params.follower.is_none_or(is_level)
@@ -298,7 +298,7 @@ impl Fetch {
             pool.read((bytes_min, bytes_max), || self.readable_bytes(), read).await
         };
         // Waiting does not help if the records are available and only the space for them is lacking.
-        let is_cut_short = || round.bytes > 0 && self.has_left_records(&round) && self.has_changes();
+        let is_cut_short = || round.bytes > 0 && self.has_remaining_records(&round) && self.has_changes();
         let is_enough = round.is_urgent || round.bytes >= bytes_min || is_cut_short();
         *self.deferred.lock() = round.deferred;
         ((round.reads, memory), is_enough)
@@ -319,7 +319,7 @@ impl Fetch {
     }
 
     /// True if any read of the round stopped before the end of the records that its partition had for this fetch.
-    fn has_left_records(&self, round: &FetchRound) -> bool {
+    fn has_remaining_records(&self, round: &FetchRound) -> bool {
         (0..round.reads.len()).any(|at| self.ends_early(round, at))
     }
 
@@ -332,21 +332,22 @@ impl Fetch {
 
     /// Runs a new round over all partitions. Returns the round and the number of bytes read.
     async fn read_round(self: &Arc<Self>, mut round: FetchRound) -> (FetchRound, usize) {
-        if !self.read_on(&mut round, BatchSelection::read_now) {
-            round = Box::pin(self.read_rest(round)).await;
+        if !self.continue_reading(&mut round, BatchSelection::read_now) {
+            round = Box::pin(self.read_remaining(round)).await;
         }
         let bytes = round.bytes;
         (round, bytes)
     }
 
     /// Finishes a round on a blocking thread. If the disk hangs, the round is repeated with what is in memory.
-    async fn read_rest(self: &Arc<Self>, mut round: FetchRound) -> FetchRound {
+    async fn read_remaining(self: &Arc<Self>, mut round: FetchRound) -> FetchRound {
         let mut again = self.new_round(round.admitted.clone(), round.bytes_max);
         let fetch = self.clone();
         let read = move || {
             round.deadline = Some(fetch.env.now() + DISK_TIME_MAX);
-            fetch
-                .read_on(&mut round, |selection, partition, request| Some(selection.read_blocking(partition, request)));
+            fetch.continue_reading(&mut round, |selection, partition, request| {
+                Some(selection.read_blocking(partition, request))
+            });
             round
         };
         let read = async {
@@ -355,9 +356,9 @@ impl Fetch {
                 None => delayable_blocking(&self.env, read).await,
             }
         };
-        let is_abandoned = || self.hosted().any(|(partition, _)| partition.has_left_disk());
+        let is_abandoned = || self.hosted().any(|(partition, _)| partition.is_suspended_by_disk());
         unless_abandoned(&self.env, read, is_abandoned).await.unwrap_or_else(|code| {
-            self.read_on(&mut again, |selection, partition, request| {
+            self.continue_reading(&mut again, |selection, partition, request| {
                 selection.read_now(partition, request).or(Some(Err(code)))
             });
             again
@@ -379,7 +380,7 @@ impl Fetch {
     }
 
     /// Continues a round while `read` returns something; true if it reached the last partition.
-    fn read_on(
+    fn continue_reading(
         &self,
         round: &mut FetchRound,
         read: impl Fn(BatchSelection, &Partition, &ReadRequest) -> Option<Result<Read, ErrorCode>>,
@@ -400,7 +401,7 @@ impl Fetch {
             let request = if preferred_replica.is_some() { request.without_records() } else { request };
             // A disk read costs a whole block, even if nothing in it fits into what is left of the response.
             let is_late = round.bytes > 0 && round.deadline.is_some_and(|deadline| self.env.now() >= deadline);
-            let is_replication = round.deadline.and(self.params.follower).is_some_and(|it| partition.has_in_isr(it.0));
+            let is_replication = round.deadline.and(self.params.follower).is_some_and(|it| partition.is_in_isr(it.0));
             let selection = self.selection(wanted);
             let class = if is_replication { IoClass::Immediate } else { IoClass::Consumer };
             let read = if round.is_full || is_late {

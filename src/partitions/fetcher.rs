@@ -33,19 +33,19 @@ use super::partition::following::{FetchPosition, FetchedRecords, FollowerError};
 use super::partition::reading::Divergence;
 use super::private_fields;
 use super::registry::Partitions;
-use ottla_base::env::{Env, ReusedTimer, spawn_vital};
+use ottla_base::env::{Env, ReusedTimer, spawn_critical};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, LeaderEpoch, TopicIdPartition};
 use ottla_config::Config;
 use ottla_metadata::ClusterImage;
-use ottla_peer::{Address, Connector, Peer, PeerFailed};
+use ottla_peer::{Address, Connector, Peer, PeerRequestError};
 use ottla_storage::producers::Producers;
-use ottla_tier_format::TierWork;
+use ottla_tier_format::TierOperation;
 
 /// When partitions are added, the in-flight request is abandoned if it takes longer than this, plus the per-partition
 /// time below: the next request has to list all partitions again.
 const ABANDON_AFTER: Duration = Duration::from_millis(20);
-const ABANDON_AFTER_EACH: Duration = Duration::from_micros(20);
+const ABANDON_PER_PARTITION: Duration = Duration::from_micros(20);
 /// How long a request may wait at the leader while some partitions are left out of it until their writes complete.
 const HELD_WAIT_MAX: Duration = Duration::from_millis(10);
 
@@ -61,7 +61,7 @@ struct Assignment {
 }
 
 impl Assignment {
-    fn is_like(&self, other: &Assignment) -> bool {
+    fn is_equivalent(&self, other: &Assignment) -> bool {
         let ids = |one: &Assignment| one.partitions.iter().map(|(id, (_, epoch))| (*id, *epoch)).collect::<Vec<_>>();
         (&self.address, self.broker_epoch, self.memory_bytes)
             == (&other.address, other.broker_epoch, other.memory_bytes)
@@ -117,7 +117,7 @@ impl Fetchers {
             match self.running.get(&id) {
                 Some(running) => {
                     running.assigned.send_if_modified(|held| {
-                        let changes = !held.is_like(&assignment);
+                        let changes = !held.is_equivalent(&assignment);
                         if changes {
                             *held = Arc::new(assignment);
                         }
@@ -157,7 +157,7 @@ impl Fetchers {
     fn start(&self, leader: BrokerId, assignment: Assignment) -> RunningFetcher {
         let (assigned, assignments) = watch::channel(Arc::new(assignment));
         let fetcher = Fetcher::new(&self.connector, &self.partitions, self.config.clone(), leader, assignments);
-        let task = spawn_vital(self.connector.env(), "replica fetcher", fetcher.run());
+        let task = spawn_critical(self.connector.env(), "replica fetcher", fetcher.run());
         RunningFetcher { assigned, task }
     }
 }
@@ -182,7 +182,7 @@ struct Fetcher {
     positions: FetchPositions,
     writes: FollowerWrites,
     /// The last partition that received records. The next request starts after it, so that no partition starves.
-    served_last: Option<TopicIdPartition>,
+    last_served: Option<TopicIdPartition>,
     peer: Option<Peer>,
     sync_timer: ReusedTimer,
 }
@@ -206,7 +206,7 @@ impl Fetcher {
             assignment: Arc::default(),
             positions: FetchPositions::new(leader),
             writes: FollowerWrites::default(),
-            served_last: None,
+            last_served: None,
             peer: None,
             sync_timer: ReusedTimer::default(),
         }
@@ -268,7 +268,7 @@ impl Fetcher {
     /// Waits for the writes that are best acknowledged by the next fetch request itself.
     async fn wait_for_syncs(&mut self) {
         loop {
-            let until = self.writes.awaited_until(self.positions.session.may_fetch_ahead());
+            let until = self.writes.wait_deadline(self.positions.session.may_fetch_ahead());
             let left = until.map(|until| until.saturating_duration_since(self.env.now()));
             let ended = self.writes.ended(|| self.env.now());
             let ended = match left.filter(|left| !left.is_zero()) {
@@ -302,12 +302,12 @@ impl Fetcher {
         }
         let is_quota_exceeded = self.partitions.replication().quotas.follower.is_exceeded(self.env.wall_ms() as u64);
         let looked_at = self.positions.update(&self.writes, is_quota_exceeded, self.env.now());
-        tracing::trace!(leader = %self.leader, looked_at, "fetch positions updated");
+        tracing::trace!(leader = %self.leader, looked_at = looked_at, "fetch positions updated");
         self.peer.clone().filter(|_| !self.positions.session.is_empty())
     }
 
     /// Sends one Fetch request. `None` if it was abandoned for partitions that were added meanwhile.
-    async fn fetch(&mut self, peer: &Peer) -> Option<Result<FetchResponse, PeerFailed>> {
+    async fn fetch(&mut self, peer: &Peer) -> Option<Result<FetchResponse, PeerRequestError>> {
         // The response must arrive in time for the next request to include the partitions that are left out now.
         let paused = self.positions.pauses.next().map(|until| until.saturating_duration_since(self.env.now()));
         let held = self.positions.waits_for_disk().then_some(HELD_WAIT_MAX);
@@ -316,7 +316,7 @@ impl Fetcher {
             ReplicaFetchLimits { settings: self.config.load().broker(), wait_max },
             ReplicaIdentity { node: self.node, broker_epoch: self.assignment.broker_epoch },
             &self.assignment.partitions,
-            self.served_last,
+            self.last_served,
             self.positions.session.reference(),
         );
         request.max_bytes = request.max_bytes.min(i32::try_from(self.assignment.memory_bytes / 2).unwrap_or(i32::MAX));
@@ -331,7 +331,7 @@ impl Fetcher {
                 changed = self.assignments.changed() => {
                     changed.ok()?;
                     if self.assignments.borrow().exceeds(&self.assignment) {
-                        let wait = ABANDON_AFTER + ABANDON_AFTER_EACH * self.assignment.partitions.len() as u32;
+                        let wait = ABANDON_AFTER + ABANDON_PER_PARTITION * self.assignment.partitions.len() as u32;
                         return self.env.timeout(wait, &mut call).await;
                     }
                 }
@@ -360,23 +360,23 @@ impl Fetcher {
 
     fn note_written(&mut self, ended: Vec<WriteOutcome>) {
         for (partition, at, outcome) in ended {
-            self.note_outcome(&partition, &at, outcome.map_err(FetchFailure::from));
+            self.record_outcome(&partition, &at, outcome.map_err(FetchFailure::from));
         }
     }
 
     async fn apply_response(&mut self, response: FetchResponse) {
         let error = ErrorCode::from_code(response.error_code);
-        let knows = private_fields::knows_durable_ends(&response);
+        let knows = private_fields::supports_durable_ends(&response);
         self.positions.session.apply_response(error, response.session_id, knows);
-        let fetched = messages::fetched(response).unwrap_or_else(|code| {
+        let split_response = messages::split_response(response).unwrap_or_else(|code| {
             tracing::debug!(leader = %self.leader, %code, "replica fetch session ended, starting a new one");
             Vec::new()
         });
-        self.served_last =
-            fetched.iter().rev().find(|(_, part)| part.has_records()).map(|(id, _)| *id).or(self.served_last);
+        self.last_served =
+            split_response.iter().rev().find(|(_, part)| part.has_records()).map(|(id, _)| *id).or(self.last_served);
         let assignment = self.assignment.clone();
         let mut writes = Vec::new();
-        for (id, part) in fetched {
+        for (id, part) in split_response {
             // A partition that was not requested is ignored.
             let (Some((partition, _)), Some(at)) =
                 (assignment.partitions.get(&id), self.positions.session.position(id))
@@ -398,13 +398,13 @@ impl Fetcher {
                     continue;
                 }
                 LeaderResponse::Records(sent) if partition.has_missed_compacted_records(&at, &sent) => {
-                    Ok(Some(copy_again(partition, at, sent.log_start)))
+                    Ok(Some(truncate_and_refetch(partition, at, sent.log_start)))
                 }
                 LeaderResponse::Records(sent) => append(partition, at, sent).map_err(FetchFailure::from),
             };
             match write {
                 Ok(Some(write)) => writes.push(write),
-                outcome => self.note_outcome(partition, &at, outcome.map(drop)),
+                outcome => self.record_outcome(partition, &at, outcome.map(drop)),
             }
         }
         self.writes.limit(self.assignment.memory_bytes / 2 / self.partitions.log_dirs().open.len().max(1));
@@ -413,7 +413,7 @@ impl Fetcher {
         failed.store(self.positions.pauses.failed(), Ordering::Relaxed);
     }
 
-    fn note_outcome(&mut self, partition: &Partition, at: &FetchPosition, outcome: Result<(), FetchFailure>) {
+    fn record_outcome(&mut self, partition: &Partition, at: &FetchPosition, outcome: Result<(), FetchFailure>) {
         let id = partition.id();
         let now = self.env.now();
         let backoff = self.backoff();
@@ -425,11 +425,11 @@ impl Fetcher {
             Err(FetchFailure::Failed(FollowerError::Outdated)) => {}
             // The broker is shutting down.
             Err(FetchFailure::Failed(FollowerError::Storage(_))) if self.partitions.log_dirs().is_closed() => {
-                self.positions.pauses.until_next_epoch(id, at.epoch);
+                self.positions.pauses.pause_until_next_epoch(id, at.epoch);
             }
             // An image with the next epoch will follow.
             Err(FetchFailure::Refused(ErrorCode::FencedLeaderEpoch)) => {
-                self.positions.pauses.until_next_epoch(id, at.epoch)
+                self.positions.pauses.pause_until_next_epoch(id, at.epoch)
             }
             Err(outcome) => {
                 let first = self.positions.pauses.fail(id, at.epoch, now, backoff);
@@ -498,10 +498,10 @@ impl Fetcher {
             Ok((start, producers))
         });
         if let Some(tier) = self.partitions.replication().tier() {
-            tier.meters().count(TierWork::Start, partition.topic_id(), found.is_ok().then_some(0));
+            tier.meters().count(TierOperation::Start, partition.topic_id(), found.is_ok().then_some(0));
         }
         // Otherwise, the leader's new local start offset is not on its disk yet, or it has fetched the records back.
-        let (start, producers) = Some(found?).filter(|(start, _)| *start > at.from).ok_or(NOT_YET)?;
+        let (start, producers) = Some(found?).filter(|(start, _)| *start > at.from).ok_or(NOT_READY)?;
         let restart = move |it: Arc<Partition>| async move { it.restart_with(&at, start, Some(producers)).await };
         Ok(Some(truncation(partition, at, restart)))
     }
@@ -554,7 +554,7 @@ fn append(
 }
 
 /// Empties a compacted log that may have missed tombstones, so that it is fetched from the leader's `log_start`.
-fn copy_again(partition: &Arc<Partition>, at: FetchPosition, log_start: i64) -> FollowerWrite {
+fn truncate_and_refetch(partition: &Arc<Partition>, at: FetchPosition, log_start: i64) -> FollowerWrite {
     tracing::warn!(
         ?partition,
         at.from,
@@ -577,7 +577,7 @@ fn truncation<F: Future<Output = Result<(), FollowerError>> + Send>(
     FollowerWrite { partition: partition.clone(), at, kind: WriteKind::Exclusive, bytes: 0, done }
 }
 
-const NOT_YET: FetchFailure = FetchFailure::Refused(ErrorCode::OffsetNotAvailable);
+const NOT_READY: FetchFailure = FetchFailure::Refused(ErrorCode::OffsetNotAvailable);
 
 /// Why a fetch of a partition failed.
 #[derive(Debug)]

@@ -5,8 +5,8 @@
 //! * [`Reconciler`] creates and deletes partitions, and assigns their leader or follower roles.
 //! * [`Fetchers`] replicate from leaders.
 //! * [`RetentionSweep`] and [`Cleaner`] apply retention and compaction.
-//! * [`Moves`] moves logs between data directories.
-//! * [`DiskCare`] monitors, scrubs and repairs data directories.
+//! * [`LogDirMover`] moves logs between data directories.
+//! * [`DiskMaintenance`] monitors, scrubs and repairs data directories.
 //!
 //! Invariants:
 //! * Only the reconciler creates or deletes partitions and changes their roles.
@@ -66,9 +66,9 @@ pub use archived_jobs::ArchivedJobs;
 pub use changes::{ChangeWatch, ChangedPartitions};
 pub use cleaner::Cleaner;
 pub use directory_reports::DirectoryReports;
-pub use disk_care::{DamagedReplica, DirectorySpace, DiskCare, DiskCounters, DiskReport};
+pub use disk_care::{DamagedReplica, DirectorySpace, DiskCounters, DiskMaintenance, DiskReport};
 pub use disk_health::{DirectoryFault, RepairFailure};
-pub use disk_watch::DiskWatch;
+pub use disk_watch::DiskMonitor;
 pub use fetch::{
     DeferredBatches, DeferredReads, Fetch, FetchParams, FetchTarget, PartitionFetch, Reads, ReservedReads,
     brokers_in_rack, count_streamed, new_fetch, take_deferred,
@@ -76,21 +76,21 @@ pub use fetch::{
 pub use fetcher::Fetchers;
 pub use isr_changes::{IsrChanges, shrink_isrs};
 pub use log_dir_contents::{HostedLog, LogDir};
-pub use log_dirs::{LogDirs, LostDir, is_cordoned};
-pub use maintenance::StorageUpkeep;
+pub use log_dirs::{LogDirs, OfflineLogDir, is_cordoned};
+pub use maintenance::StorageMaintenanceTask;
 pub use memory_use::DirectoryMemory;
-pub use moves::Moves;
-pub use ottla_base::verified::Verified;
+pub use moves::LogDirMover;
+pub use ottla_base::verified::TxnVerificationState;
 pub use partition::Partition;
-pub use partition::appending::{Acks, AppendRefused, Origin, Produced};
+pub use partition::appending::{Acks, AppendRejected, Origin, ProducedBatch};
 pub use partition::delay_hold::{delay_of, release_delivered};
-pub use partition::erasing::RewriteTurn;
+pub use partition::erasing::RewriteOutcome;
 pub use partition::fetching_back::next_offset_to_fetch_back;
 pub use partition::following::{FetchPosition, FollowerError};
-pub use partition::mirroring::{retention_forecast, unlevel_replicas};
+pub use partition::mirroring::{replicas_not_at_end, retention_forecast};
 pub use partition::producer_state::{is_untouched, leader_knows_producer, new_producer_bytes};
 pub use partition::reading::{Divergence, Isolation, LogOffsets, OffsetReader, Read, ReadRequest};
-pub use partition::tiered::{TierFigures, missing_offsets};
+pub use partition::tiered::{PartitionTierStats, missing_offsets};
 pub use partition::uploading::UploadRange;
 pub use reconciler::{PartitionEvent, Reconciler};
 pub use registration::DirRegistration;

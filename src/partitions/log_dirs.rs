@@ -17,15 +17,15 @@ use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{KafkaUuid, PartitionIndex, TopicId, TopicName};
 use ottla_config::Config;
-use ottla_metrics::HistogramReading;
-use ottla_storage::dirs::{DataDir, DirCare, LockedDir};
-use ottla_storage::engine::{StorageFigures, Write};
+use ottla_metrics::HistogramSnapshot;
+use ottla_storage::dirs::{DataDir, DirMaintenance, LockedDir};
+use ottla_storage::engine::{StorageStats, Write};
 
 /// The maximum number of preferred directories that are remembered. Beyond that, a new one replaces the oldest.
 const PREFERRED_MAX: usize = 10_000;
 
 /// A data directory that could not be opened at startup, because its disk failed or its contents are damaged.
-pub struct LostDir {
+pub struct OfflineLogDir {
     /// Its zero-based position in `log.dirs`.
     pub index: usize,
     pub path: PathBuf,
@@ -58,7 +58,7 @@ impl PreferredLogDirs {
 pub struct LogDirs {
     /// The directories that were opened at startup, in the order of `log.dirs`.
     pub(super) open: Vec<Arc<DataDir>>,
-    pub(super) lost: Vec<LostDir>,
+    pub(super) lost: Vec<OfflineLogDir>,
     pub(super) preferred: Mutex<PreferredLogDirs>,
     /// Held while a future log replaces the log of its partition.
     pub(super) replacing: Arc<Semaphore>,
@@ -81,11 +81,13 @@ pub struct LogDirs {
 }
 
 impl LogDirs {
-    pub fn new(open: Vec<Arc<DataDir>>, lost: Vec<LostDir>) -> LogDirs {
-        let set_aside = open.iter().filter(|directory| DirCare(directory).has_set_aside()).map(|it| it.id).collect();
+    pub fn new(open: Vec<Arc<DataDir>>, lost: Vec<OfflineLogDir>) -> LogDirs {
+        let set_aside =
+            open.iter().filter(|directory| DirMaintenance(directory).has_quarantined()).map(|it| it.id).collect();
         LogDirs {
             set_aside: Mutex::new(set_aside),
-            has_failed_rebuild: open.iter().filter(|directory| DirCare(directory).take_failed_rebuild()).count() > 0,
+            has_failed_rebuild: open.iter().filter(|directory| DirMaintenance(directory).take_failed_rebuild()).count()
+                > 0,
             is_rebuilding: AtomicBool::new(false),
             open,
             lost,
@@ -163,8 +165,8 @@ impl LogDirs {
     }
 
     /// The durations of the group commits, over all directories.
-    pub fn commit_times(&self) -> HistogramReading {
-        self.open.iter().fold(HistogramReading::default(), |sum, directory| sum + directory.engine().commit_times())
+    pub fn commit_times(&self) -> HistogramSnapshot {
+        self.open.iter().fold(HistogramSnapshot::default(), |sum, directory| sum + directory.engine().commit_times())
     }
 
     /// Waits until producers may queue more bytes, in every directory.
@@ -201,8 +203,8 @@ impl LogDirs {
 
     /// True if this broker may hold a log of the topic that no partition uses.
     pub fn has_unclaimed(&self, topic: TopicId) -> bool {
-        let has_set_aside = !self.set_aside.lock().is_empty();
-        has_set_aside || self.unclaimed_topics.lock().contains(&topic)
+        let has_quarantined = !self.set_aside.lock().is_empty();
+        has_quarantined || self.unclaimed_topics.lock().contains(&topic)
     }
 
     /// The bytes of old batches that have been rearranged into partition order since startup.
@@ -226,7 +228,7 @@ impl LogDirs {
     }
 
     /// The file statistics of each directory.
-    pub fn storage_figures(&self) -> Vec<StorageFigures> {
+    pub fn storage_figures(&self) -> Vec<StorageStats> {
         self.open.iter().map(|directory| directory.engine().figures()).collect()
     }
 

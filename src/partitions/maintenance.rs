@@ -16,18 +16,18 @@ use ottla_storage::engine::{EngineLayout, MaintenanceRules};
 
 /// The pause when nothing is due, and the longest one after failures.
 const PAUSE: Duration = Duration::from_secs(1);
-const FAILED_PAUSE_MAX: Duration = Duration::from_secs(30);
+const FAILURE_BACKOFF_MAX: Duration = Duration::from_secs(30);
 /// Sorting the data that is read back uses the page cache, up to the broker's memory divided by this number.
 const SORT_SHARE: u64 = 4;
 
 /// Storage maintenance for all data directories.
-pub struct StorageUpkeep {
+pub struct StorageMaintenanceTask {
     pub env: Env,
     pub partitions: Partitions,
     pub config: Arc<ArcSwap<Config>>,
 }
 
-impl StorageUpkeep {
+impl StorageMaintenanceTask {
     /// Runs forever.
     pub async fn run(self) {
         join_all(self.partitions.log_dirs().open.iter().map(|directory| self.keep_up(directory))).await;
@@ -46,7 +46,7 @@ impl StorageUpkeep {
                     let directory = directory.path.display();
                     let reason = failure.0;
                     tracing::warn!(%directory, reason, "storage maintenance failed, retrying");
-                    (2 * pause).clamp(PAUSE, FAILED_PAUSE_MAX)
+                    (2 * pause).clamp(PAUSE, FAILURE_BACKOFF_MAX)
                 }
                 _ => PAUSE,
             };

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::Mutex;
 
 use ottla_base::ids::{BrokerId, TopicIdPartition};
-use ottla_metadata::{ClusterImage, own_moves};
+use ottla_metadata::{ClusterImage, balancer_moves};
 
 /// Records produced while the follower pauses for longer than this count as ordinary backlog.
 const CREDIT_PAUSE_MAX_MS: u64 = 5000;
@@ -27,12 +27,12 @@ const PORTION_BYTES_MIN: usize = 256 << 10;
 pub struct MoveThrottle {
     /// Lets fetches skip the lock when there are no moves.
     has_moves: AtomicBool,
-    feeds: Mutex<BTreeMap<BrokerId, MoveFeed>>,
+    broker_quotas: Mutex<BTreeMap<BrokerId, BrokerMoveQuota>>,
 }
 
 /// The moves to one broker. A negative allowance outlasts its move, so that many small partitions are throttled too.
 #[derive(Default)]
-struct MoveFeed {
+struct BrokerMoveQuota {
     bytes_per_second: u64,
     /// How much may be sent, in thousandths of a byte; negative after a fetch that exceeded it.
     allowance: i128,
@@ -44,7 +44,7 @@ struct MoveFeed {
 impl MoveThrottle {
     /// Updates the throttle with the moves in `image` whose partitions `node` leads.
     pub fn follow(&self, image: &ClusterImage, node: BrokerId, bytes_per_second: u64) {
-        let moves = own_moves(image).into_iter().filter_map(|(topic, index, _)| {
+        let moves = balancer_moves(image).into_iter().filter_map(|(topic, index, _)| {
             let partition = image.topics.by_id(topic)?.partition(index)?;
             Some((TopicIdPartition { topic, partition: index }, partition.leader?, *partition.adding.first()?))
         });
@@ -54,7 +54,7 @@ impl MoveThrottle {
     /// How many bytes of the partition `follower` may receive now; `None` unless the partition is moving to it.
     /// `produced` is the count of bytes produced to the partition.
     pub fn allowed(&self, id: TopicIdPartition, follower: BrokerId, produced: u64, now_ms: u64) -> Option<usize> {
-        self.with_feed(id, follower, |feed| {
+        self.with_quota(id, follower, |feed| {
             let rate = i128::from(feed.bytes_per_second);
             // A follower that got nothing fetches again within a second. No allowance accrues before the first move.
             let saved_max = if feed.partitions.values().any(Option::is_some) { rate * 1000 } else { 0 };
@@ -73,16 +73,16 @@ impl MoveThrottle {
 
     /// Counts what was sent to a follower.
     pub fn record(&self, id: TopicIdPartition, follower: BrokerId, bytes: u64) {
-        self.with_feed(id, follower, |feed| feed.allowance -= i128::from(bytes) * 1000);
+        self.with_quota(id, follower, |feed| feed.allowance -= i128::from(bytes) * 1000);
     }
 
     /// Computes this leader's share of the rate. `moves` covers the whole cluster, each with its leader and the broker
     /// that it adds.
     fn share(&self, moves: &[(TopicIdPartition, BrokerId, BrokerId)], node: BrokerId, bytes_per_second: u64) {
         let led = || moves.iter().filter(|(_, leader, _)| *leader == node);
-        let mut feeds = self.feeds.lock();
-        led().for_each(|(_, _, to)| _ = feeds.entry(*to).or_default());
-        for (follower, feed) in feeds.iter_mut() {
+        let mut broker_quotas = self.broker_quotas.lock();
+        led().for_each(|(_, _, to)| _ = broker_quotas.entry(*to).or_default());
+        for (follower, feed) in broker_quotas.iter_mut() {
             let own = led().filter(|(_, _, to)| to == follower);
             feed.partitions = own.map(|(id, _, _)| (*id, feed.partitions.get(id).copied().flatten())).collect();
             if !feed.partitions.is_empty() {
@@ -93,11 +93,16 @@ impl MoveThrottle {
         self.has_moves.store(led().next().is_some(), Ordering::Relaxed);
     }
 
-    fn with_feed<T>(&self, id: TopicIdPartition, to: BrokerId, act: impl FnOnce(&mut MoveFeed) -> T) -> Option<T> {
+    fn with_quota<T>(
+        &self,
+        id: TopicIdPartition,
+        to: BrokerId,
+        act: impl FnOnce(&mut BrokerMoveQuota) -> T,
+    ) -> Option<T> {
         if !self.has_moves.load(Ordering::Relaxed) {
             return None;
         }
-        self.feeds.lock().get_mut(&to).filter(|feed| feed.partitions.contains_key(&id)).map(act)
+        self.broker_quotas.lock().get_mut(&to).filter(|feed| feed.partitions.contains_key(&id)).map(act)
     }
 }
 

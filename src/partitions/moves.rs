@@ -14,7 +14,7 @@ use super::log_dirs::{LogDirs, is_cordoned};
 use super::partition::Partition;
 use super::partition::moving::MoveProgress;
 use super::registry::Partitions;
-use ottla_base::env::{Env, SupervisedProgress, spawn_vital};
+use ottla_base::env::{Env, SupervisedProgress, spawn_critical};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{PartitionIndex, TopicIdPartition, TopicName};
 use ottla_config::Config;
@@ -48,24 +48,24 @@ impl LogDirs {
 
 /// The tasks that move replicas between data directories.
 #[derive(Clone)]
-pub struct Moves {
+pub struct LogDirMover {
     pub env: Env,
     pub partitions: Partitions,
     pub config: Arc<ArcSwap<Config>>,
 }
 
-impl Moves {
+impl LogDirMover {
     /// Starts the tasks, which run forever and move one replica each at a time. Their number is
     /// `num.replica.alter.log.dirs.threads`, or else the number of directories.
     pub async fn run(self) {
         let threads = self.config.load().broker().num_replica_alter_log_dirs_threads;
         let threads = threads.and_then(|threads| usize::try_from(threads).ok()).filter(|threads| *threads > 0);
         for _ in 0..threads.unwrap_or(self.partitions.log_dirs().open.len()) {
-            spawn_vital(&self.env, "replica moves", self.clone().move_some());
+            spawn_critical(&self.env, "replica moves", self.clone().run_moves());
         }
     }
 
-    async fn move_some(self) {
+    async fn run_moves(self) {
         loop {
             for id in self.partitions.replication().queues.moving.take(1).await {
                 self.carry_out(id).await;

@@ -54,7 +54,7 @@ use ottla_base::ids::{
     WallMillis, internal_topics,
 };
 use ottla_base::sabotage;
-use ottla_base::verified::Verified;
+use ottla_base::verified::TxnVerificationState;
 use ottla_config::TopicSettings;
 use ottla_metadata::tier::{IndexedSpan, RemoteLog};
 use ottla_records::Erasures;
@@ -113,13 +113,13 @@ struct Core {
     /// date.
     log_version: u16,
     /// Truncations that are not on disk yet: a crash would bring the truncated records back.
-    truncations_under_way: u16,
+    pending_truncations: u16,
     mirror: MirrorMode,
     moving: LogMove,
     /// The erasures that the log has not applied yet, or that are not complete on all replicas.
     erasures: Erasures,
     /// The newest job that the log has not applied and that has yet to be loaded from the archive; 0 if there is none.
-    lacked_job: u32,
+    missing_job: u32,
     /// The number of producers that are accounted for in the memory budget.
     counted_producers: u32,
     work: RunningWork,
@@ -142,7 +142,7 @@ struct TierState {
     remote: Option<RemoteLog>,
     /// The runs that precede those of `remote`. They are listed by indexes in the bucket.
     span: Option<Arc<IndexedSpan>>,
-    /// The bucket may hold records that `remote` lacks: see `TierStanding::awaits_manifest`.
+    /// The bucket may hold records that `remote` lacks: see `TierOwnershipState::awaits_manifest`.
     awaits_manifest: bool,
     /// `awaits_manifest` has been true at some point since this replica last began an epoch as leader.
     has_awaited_manifest: bool,
@@ -293,16 +293,16 @@ impl Partition {
         producers.map(|(id, producer)| ActiveProducer::new(id, producer)).collect()
     }
 
-    /// Checks whether a producer may write to this partition in its transaction. Returns [`Verified::Open`] if it has
-    /// already done so. Otherwise, the caller must verify with the coordinator before it appends the batch with the
-    /// returned value. If `adds` is set, the coordinator adds the partition to the transaction if it is not yet part of
-    /// it.
+    /// Checks whether a producer may write to this partition in its transaction. Returns [`TxnVerificationState::Open`]
+    /// if it has already done so. Otherwise, the caller must verify with the coordinator before it appends the batch
+    /// with the returned value. If `adds` is set, the coordinator adds the partition to the transaction if it is not
+    /// yet part of it.
     pub fn begin_verification(
         &self,
         producer: ProducerIdentity,
         sequence: i32,
         adds: bool,
-    ) -> Result<Verified, ErrorCode> {
+    ) -> Result<TxnVerificationState, ErrorCode> {
         let now_ms = self.env.wall_ms();
         let mut core = self.core.lock();
         let core = &mut *core;
@@ -312,9 +312,9 @@ impl Partition {
             return Err(ErrorCode::InvalidProducerEpoch);
         }
         if producers.has_open_txn(producer.id, producer.epoch) {
-            return Ok(Verified::Open);
+            return Ok(TxnVerificationState::Open);
         }
-        core.verifications.get_or_insert_default().begin(producer, sequence, adds, now_ms).map(Verified::By)
+        core.verifications.get_or_insert_default().begin(producer, sequence, adds, now_ms).map(TxnVerificationState::By)
     }
 
     /// Active idempotent producers, for metrics.
@@ -340,7 +340,7 @@ impl Partition {
     }
 
     /// Redirects waiting requests to another broker, because the replica has moved.
-    pub(super) fn refuse_as_moved(&self) {
+    pub(super) fn reject_as_moved(&self) {
         self.core.lock().go_offline(ErrorCode::NotLeaderOrFollower);
     }
 
@@ -405,7 +405,7 @@ impl Core {
             leader_high_watermark: 0,
             new_copy_until_ms: 0,
             log_version: 0,
-            truncations_under_way: 0,
+            pending_truncations: 0,
             mirror: MirrorMode::Off,
             moving: LogMove::default(),
             erasures: Erasures::default(),
@@ -413,7 +413,7 @@ impl Core {
             withdrawals: 0,
             verifications: None,
             tier: None,
-            lacked_job: 0,
+            missing_job: 0,
             counted_producers: 0,
         }
     }
@@ -421,14 +421,14 @@ impl Core {
     /// The epoch in which this replica leads, or the error for a request to a leader.
     fn leading(&self) -> Result<LeaderEpoch, ErrorCode> {
         match self.role {
-            Role::Leading(epoch) if !self.steps_aside() => Ok(epoch),
+            Role::Leading(epoch) if !self.is_suspended() => Ok(epoch),
             Role::Leading(_) | Role::Following(_) => Err(ErrorCode::NotLeaderOrFollower),
             Role::Offline(code) => Err(code),
         }
     }
 
     /// Rejects a client's change to a log that only its mirror may change.
-    fn check_unmirrored(&self) -> Result<(), ErrorCode> {
+    fn check_not_mirrored(&self) -> Result<(), ErrorCode> {
         match self.mirror {
             MirrorMode::Copying if !sabotage::on(sabotage::MirrorWritable) => Err(ErrorCode::PolicyViolation),
             MirrorMode::Stopping => Err(ErrorCode::NotEnoughReplicas),
@@ -460,7 +460,7 @@ impl Core {
 
     /// Records an append at `base`. It is acknowledged immediately if `from_memory` is set, and otherwise once it is
     /// synced.
-    fn note_append(&mut self, base: Offset, from_memory: bool) {
+    fn record_append(&mut self, base: Offset, from_memory: bool) {
         self.from_memory_since = if from_memory { self.from_memory_since.min(base) } else { Offset::MAX };
         self.wake_end_fetches();
     }
@@ -496,11 +496,11 @@ impl Core {
     fn go_offline(&mut self, code: ErrorCode) {
         self.role = Role::Offline(code);
         self.replicas = None;
-        self.fail_waits(code);
+        self.fail_waiters(code);
     }
 
     /// Fails every waiter with `code`, because the partition's role is changing.
-    fn fail_waits(&mut self, code: ErrorCode) {
+    fn fail_waiters(&mut self, code: ErrorCode) {
         if let Some(mut waiters) = self.waiters.take() {
             waiters.fail(code);
         }
@@ -508,7 +508,7 @@ impl Core {
 
     /// Wakes the fetches that read up to the log end, after an append.
     fn wake_end_fetches(&mut self) {
-        self.note_idle_fetches();
+        self.record_idle_fetches();
         if let Some(waiters) = &mut self.waiters {
             waiters.wake_end_fetches();
         }
@@ -516,7 +516,7 @@ impl Core {
 
     /// Wakes every fetch.
     fn wake_fetches(&mut self) {
-        self.note_idle_fetches();
+        self.record_idle_fetches();
         if let Some(waiters) = &mut self.waiters {
             waiters.wake_fetches();
         }
@@ -524,10 +524,10 @@ impl Core {
 
     /// Accounts for the requests of follower sessions that skipped this partition because it had not changed. Called
     /// before watches are dropped.
-    fn note_idle_fetches(&mut self) {
+    fn record_idle_fetches(&mut self) {
         let (Some(waiters), Some(replicas)) = (&self.waiters, &mut self.replicas) else { return };
         for (follower, log_end, fetched_ms) in waiters.end_sessions.followers() {
-            replicas.note_idle_fetch(follower, log_end, fetched_ms);
+            replicas.record_idle_fetch(follower, log_end, fetched_ms);
         }
     }
 }

@@ -70,6 +70,6 @@ pub(super) fn mark_as_sync_report(request: &mut FetchRequest) {
 }
 
 /// True if the leader that sent `response` distinguishes a durable end offset from a fetch offset.
-pub(super) fn knows_durable_ends(response: &FetchResponse) -> bool {
+pub(super) fn supports_durable_ends(response: &FetchResponse) -> bool {
     response.unknown_tagged_fields.contains_key(&(DURABLE_ENDS_TAG as i32))
 }

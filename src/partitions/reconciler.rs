@@ -28,7 +28,7 @@ use arc_swap::ArcSwap;
 use super::log_dirs::{LogDirs, absolute, is_cordoned};
 use super::partition::Partition;
 use super::partition::leading::NewRole;
-use super::partition::mirroring::MirrorStanding;
+use super::partition::mirroring::PartitionMirrorStatus;
 use super::registry::Partitions;
 use super::replicas::ActiveBrokers;
 use super::stored_logs::{KnownDirs, StoredLogs};
@@ -40,13 +40,13 @@ use ottla_base::ids::{
 use ottla_config::queues::{DelaySettings, delay_target};
 use ottla_config::{Config, TopicSettings};
 use ottla_metadata::gate::levels::finalized_level;
-use ottla_metadata::tier::{TierManifest, TierStanding};
+use ottla_metadata::tier::{TierManifest, TierOwnershipState};
 use ottla_metadata::tier_retention::TieredRetention;
 use ottla_metadata::{
     ClusterImage, Failback, Jobs, MirroredTopic, PartitionRegistration, ProducerIdSpace, ResourceKind, Settings, Topic,
     TopicChanges, Topics, directory,
 };
-use ottla_storage::dirs::{DataDir, DirCare};
+use ottla_storage::dirs::{DataDir, DirMaintenance};
 use ottla_storage::log::PartitionLog;
 
 /// What changed about a hosted partition.
@@ -60,7 +60,7 @@ pub enum PartitionEvent {
 }
 
 /// A topic's overrides, whether it is a mirror, whether it is in a failback, and the resulting settings.
-type Configured = ((Arc<BTreeMap<String, String>>, [bool; 2]), Arc<TopicSettings>);
+type ResolvedTopicConfig = ((Arc<BTreeMap<String, String>>, [bool; 2]), Arc<TopicSettings>);
 
 /// The reconciling task's state.
 pub struct Reconciler {
@@ -76,7 +76,7 @@ pub struct Reconciler {
     /// The stored logs have been compared with an image.
     has_checked_unclaimed: bool,
     /// A directory could not be read at startup.
-    some_missing: bool,
+    has_missing_dirs: bool,
     /// Partitions of the next image may have logs in an unreadable directory.
     may_lack_logs: bool,
     /// The directories with records that were set aside, until the first image is applied.
@@ -84,7 +84,7 @@ pub struct Reconciler {
     /// The replicas whose logs may be among the records that were set aside.
     missing_logs: BTreeSet<TopicIdPartition>,
     /// What each topic was last configured with.
-    configured: BTreeMap<TopicId, Configured>,
+    configured: BTreeMap<TopicId, ResolvedTopicConfig>,
     /// The broker's settings when topics were last configured.
     defaults: Option<Arc<Config>>,
     /// The topics of the last image, and the settings of everything in it.
@@ -116,12 +116,13 @@ impl Reconciler {
                 Err(failure) => directory.engine().give_up(failure),
             }
         }
-        if let Some(failure) = no_directory_left(partitions.log_dirs()) {
+        if let Some(failure) = all_dirs_failure(partitions.log_dirs()) {
             return Err(failure);
         }
         let missing = partitions.log_dirs().offline().0 > 0;
         let accepts_loss = config.load().broker().ottla_unclean_start_enable;
-        let set_aside = partitions.log_dirs().open.iter().filter(|it| !accepts_loss && DirCare(it).awaits_verdict());
+        let set_aside =
+            partitions.log_dirs().open.iter().filter(|it| !accepts_loss && DirMaintenance(it).awaits_decision());
         let set_aside = set_aside.map(|directory| directory.id).collect();
         let env = env.clone();
         let partitions = partitions.clone();
@@ -133,7 +134,7 @@ impl Reconciler {
             awaited: incarnation,
             found,
             has_checked_unclaimed: false,
-            some_missing: missing,
+            has_missing_dirs: missing,
             may_lack_logs: missing,
             set_aside,
             missing_logs: BTreeSet::new(),
@@ -172,7 +173,7 @@ impl Reconciler {
         let active = ActiveBrokers::new(active.map(|broker| (broker.id, broker.epoch)));
         self.partitions.replication().set_active(active);
         let directories = self.partitions.log_dirs().open.iter();
-        directories.for_each(|directory| DirCare(directory).set_finalized_level(finalized_level(image)));
+        directories.for_each(|directory| DirMaintenance(directory).set_finalized_level(finalized_level(image)));
         for topic in changed {
             let mirrored = MirroredTopic::of(image, &topic);
             let given = mirrored.as_ref().map(|_| ProducerIdSpace::of(image).given).unwrap_or_default();
@@ -187,9 +188,9 @@ impl Reconciler {
                 let id = TopicIdPartition { topic: topic.id, partition: index as i32 };
                 wanted.insert(id);
                 let partition = self.host(id, &topic.name, registration, &settings, delay.as_ref());
-                partition.follow_jobs(&image.orders, mirrored.as_ref().is_some_and(|it| it.is_closed()));
-                partition.follow_manifest(image);
-                self.give_role(
+                partition.apply_jobs(&image.orders, mirrored.as_ref().is_some_and(|it| it.is_closed()));
+                partition.apply_manifest(image);
+                self.assign_role(
                     partition,
                     registration,
                     mirrored.as_ref().and_then(|note| standing(note, index, &given)),
@@ -199,8 +200,8 @@ impl Reconciler {
             obsolete.extend(hosted.filter(|partition| !wanted.contains(&partition.id())));
         }
         let uploaded = image.tier.changed_since(&std::mem::replace(&mut self.manifest, image.tier.clone()));
-        uploaded.into_iter().filter_map(|id| self.partitions.hosted(id).ok()).for_each(|it| it.follow_manifest(image));
-        obsolete.iter().for_each(|partition| partition.refuse_as_moved());
+        uploaded.into_iter().filter_map(|id| self.partitions.hosted(id).ok()).for_each(|it| it.apply_manifest(image));
+        obsolete.iter().for_each(|partition| partition.reject_as_moved());
         self.delete_partitions(obsolete);
         if topics_changed || !self.has_checked_unclaimed {
             self.delete_obsolete_logs(image);
@@ -222,7 +223,8 @@ impl Reconciler {
     /// tier.
     fn changes(&mut self, image: &ClusterImage, defaults: &Arc<Config>) -> TopicChanges {
         let mut changes = image.topics.changes_since(&self.topics);
-        let awaited_manifest = std::mem::replace(&mut self.awaits_manifest, TierStanding::of(image).awaits_manifest());
+        let awaited_manifest =
+            std::mem::replace(&mut self.awaits_manifest, TierOwnershipState::of(image).awaits_manifest());
         let has_same_defaults = self.defaults.as_ref().is_some_and(|held| Arc::ptr_eq(held, defaults));
         let retention = std::mem::replace(&mut self.tiered_retention, TieredRetention::of(image));
         if has_same_defaults && retention == self.tiered_retention && awaited_manifest == self.awaits_manifest {
@@ -291,7 +293,7 @@ impl Reconciler {
         let hosted = self.partitions.hosted(id).ok();
         let is_refetched = self.missing_logs.contains(&id) && self.is_led_elsewhere(registration);
         let gets_log =
-            |held: &Partition| is_refetched || self.is_replaced(registration) || self.begins_anew(held, registration);
+            |held: &Partition| is_refetched || self.is_replaced(registration) || self.needs_new_log(held, registration);
         let partition = match hosted.filter(|held| held.directory().is_some() || !gets_log(held)) {
             Some(partition) => {
                 if *changed {
@@ -315,11 +317,11 @@ impl Reconciler {
         partition
     }
 
-    fn give_role(
+    fn assign_role(
         &mut self,
         partition: Arc<Partition>,
         registration: &PartitionRegistration,
-        mirror: Option<MirrorStanding<'_>>,
+        mirror: Option<PartitionMirrorStatus<'_>>,
     ) {
         let role = match mirror {
             Some(standing) => partition.apply_mirrored(registration, standing),
@@ -367,7 +369,7 @@ impl Reconciler {
         let Some(logs) = self.found.remove(&id) else { return StoredLogs::default() };
         let directories = self.partitions.log_dirs().online().map(|directory| directory.id).collect();
         let assigned = registration.directory(self.partitions.node());
-        StoredLogs::sort(logs, &KnownDirs { directories, some_missing: self.some_missing, assigned })
+        StoredLogs::sort(logs, &KnownDirs { directories, has_missing_dirs: self.has_missing_dirs, assigned })
     }
 
     /// The directory in which to create a log that was not found; `None` if it may be in a missing one.
@@ -405,7 +407,7 @@ impl Reconciler {
     }
 
     /// True if an unclean election has abandoned this replica's directory, and assigned one that is online.
-    fn begins_anew(&self, held: &Partition, registration: &PartitionRegistration) -> bool {
+    fn needs_new_log(&self, held: &Partition, registration: &PartitionRegistration) -> bool {
         let node = self.partitions.node();
         let log_dirs = self.partitions.log_dirs();
         let is_online = |id: KafkaUuid| log_dirs.online().any(|directory| directory.id == id);
@@ -481,7 +483,7 @@ fn destroy(logs: Vec<PartitionLog>, why: &str) {
 }
 
 /// The failures of all directories; `None` if one is online.
-fn no_directory_left(log_dirs: &LogDirs) -> Option<String> {
+fn all_dirs_failure(log_dirs: &LogDirs) -> Option<String> {
     let mut failures = Vec::new();
     for directory in &log_dirs.open {
         failures.push(format!("{}: {}", directory.path.display(), directory.engine().failure()?));
@@ -490,10 +492,14 @@ fn no_directory_left(log_dirs: &LogDirs) -> Option<String> {
 }
 
 /// The mirror state of a partition; `None` for a partition that was added after the cutover.
-fn standing<'a>(note: &MirroredTopic, index: usize, given: &'a [Range<ProducerId>]) -> Option<MirrorStanding<'a>> {
+fn standing<'a>(
+    note: &MirroredTopic,
+    index: usize,
+    given: &'a [Range<ProducerId>],
+) -> Option<PartitionMirrorStatus<'a>> {
     match note.is_closed() {
-        true => Some(MirrorStanding::Copying { is_stopping: note.is_stopping() }),
-        false => note.stops.get(index).map(|stop| MirrorStanding::Stopped { at: *stop, given }),
+        true => Some(PartitionMirrorStatus::Copying { is_stopping: note.is_stopping() }),
+        false => note.stops.get(index).map(|stop| PartitionMirrorStatus::Stopped { at: *stop, given }),
     }
 }
 

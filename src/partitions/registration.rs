@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 
 use futures_util::future::join_all;
 
-use super::log_dirs::{LogDirs, LostDir, absolute};
+use super::log_dirs::{LogDirs, OfflineLogDir, absolute};
 use ottla_base::env::Env;
 use ottla_base::ids::KafkaUuid;
 use ottla_storage::dirs::{DataDir, LastRegistration, Siblings};
@@ -57,7 +57,7 @@ impl LogDirs {
 
     /// The ids of data directories that were lost before startup; `None` if any of the ids is unknown.
     pub fn lost_ids(&self) -> Option<Vec<KafkaUuid>> {
-        let id = |lost: &LostDir| Some(lost.lock.as_ref()?.identity.as_ref()?.directory_id);
+        let id = |lost: &OfflineLogDir| Some(lost.lock.as_ref()?.identity.as_ref()?.directory_id);
         self.lost.iter().map(id).collect()
     }
 

@@ -9,7 +9,7 @@ use parking_lot::RwLock;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::log_dirs::{LogDirs, LostDir};
+use super::log_dirs::{LogDirs, OfflineLogDir};
 use super::partition::Partition;
 use super::replication::ReplicationContext;
 use super::traffic::{TrafficCounts, TrafficPeriod};
@@ -32,7 +32,7 @@ pub struct Partitions(Arc<Registry>);
 
 impl Partitions {
     /// Creates an empty registry, which the reconciler fills.
-    pub fn new(replication: Arc<ReplicationContext>, open: Vec<Arc<DataDir>>, lost: Vec<LostDir>) -> Partitions {
+    pub fn new(replication: Arc<ReplicationContext>, open: Vec<Arc<DataDir>>, lost: Vec<OfflineLogDir>) -> Partitions {
         let log_dirs = Arc::new(LogDirs::new(open, lost));
         let hosted = RwLock::default();
         Partitions(Arc::new(Registry { replication, log_dirs, hosted, reconciled: watch::Sender::new(-1) }))

@@ -22,7 +22,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use futures_util::{StreamExt, stream};
 
-use self::copies::{NoCopy, OtherReplicas};
+use self::copies::{RepairPeers, ReplicaCopyError};
 use self::job::RepairJob;
 pub use self::job::describe_offsets;
 use self::skipping::skip_all;
@@ -38,19 +38,19 @@ use ottla_config::Config;
 use ottla_metadata::resigning::{RESIGNATIONS_MAX, Resignation, resign};
 use ottla_metadata::{Metadata, PartitionRegistration};
 use ottla_peer::Connector;
-use ottla_storage::dirs::{DataDir, DirCare, SetAsideVerdict};
+use ottla_storage::dirs::{DataDir, DirMaintenance, QuarantineDecision};
 use ottla_storage::log::repairing::DamagedExtent;
 
 const PAUSE: Duration = Duration::from_secs(1);
 /// The shortest time between two rounds, which lets suspects accumulate.
-const ROUND_PAUSE: Duration = Duration::from_millis(50);
+const ROUND_INTERVAL: Duration = Duration::from_millis(50);
 /// The pause after a failed attempt.
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// The longest that a repair waits for the controller to move the leadership.
 const RESIGN_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long one round reads the log of another replica, while other repairs wait.
 const SCAN_TIME: Duration = Duration::from_secs(2);
-const REPLICAS_AT_ONCE: usize = 8;
+const CONCURRENT_REPLICAS: usize = 8;
 
 /// The repairs of one directory.
 pub(crate) struct Repairs {
@@ -68,7 +68,7 @@ impl Repairs {
         let mut work_added = self.health().work_added.subscribe();
         loop {
             if self.env.timeout(PAUSE, work_added.changed()).await.is_some() {
-                self.env.sleep(ROUND_PAUSE).await;
+                self.env.sleep(ROUND_INTERVAL).await;
             }
             self.take_located_damage();
             let due = self.due();
@@ -76,7 +76,7 @@ impl Repairs {
                 Box::pin(self.round(partitions)).await;
             }
             if self.partitions.log_dirs().set_aside.lock().contains(&self.directory.id) {
-                Box::pin(self.settle_set_aside()).await;
+                Box::pin(self.purge_set_aside()).await;
             }
         }
     }
@@ -87,7 +87,7 @@ impl Repairs {
 
     /// Marks the batches that the engine has found damaged as suspect.
     fn take_located_damage(&self) {
-        let ranges = DirCare(&self.directory).take_damaged_ranges();
+        let ranges = DirMaintenance(&self.directory).take_damaged_ranges();
         if ranges.is_empty() {
             return;
         }
@@ -116,7 +116,7 @@ impl Repairs {
 
     async fn round(&self, partitions: &[Arc<Partition>]) {
         let inspections: Vec<_> = partitions.iter().map(|partition| self.inspect(partition)).collect();
-        let jobs: Vec<_> = stream::iter(inspections).buffered(REPLICAS_AT_ONCE).collect().await;
+        let jobs: Vec<_> = stream::iter(inspections).buffered(CONCURRENT_REPLICAS).collect().await;
         let jobs: Vec<RepairJob> = jobs.into_iter().flatten().collect();
         if jobs.is_empty() {
             return;
@@ -135,7 +135,7 @@ impl Repairs {
         }
         let others = self.connect();
         let repairs: Vec<_> = jobs.into_iter().map(|job| self.carry_out(job, &others)).collect();
-        stream::iter(repairs).buffer_unordered(REPLICAS_AT_ONCE).count().await;
+        stream::iter(repairs).buffer_unordered(CONCURRENT_REPLICAS).count().await;
     }
 
     /// Asks the controller to remove the replicas from their ISRs. Returns for each whether it is out; empty if the
@@ -149,9 +149,9 @@ impl Repairs {
         self.metadata.image().topics.by_id(id.topic)?.partition(id.partition).cloned()
     }
 
-    fn connect(&self) -> OtherReplicas {
+    fn connect(&self) -> RepairPeers {
         let image = self.metadata.image();
-        let others = OtherReplicas::connect(&self.connector, &image, &self.config.load(), self.partitions.node());
+        let others = RepairPeers::connect(&self.connector, &image, &self.config.load(), self.partitions.node());
         others.0.lock().retain(|id, _| image.brokers.by_id(*id).is_some_and(|broker| !broker.fenced));
         others
     }
@@ -195,7 +195,7 @@ impl Repairs {
         Some(job)
     }
 
-    async fn carry_out(&self, mut job: RepairJob, others: &OtherReplicas) {
+    async fn carry_out(&self, mut job: RepairJob, others: &RepairPeers) {
         let partition = job.repair.partition.clone();
         let skip = self.health().replicas.lock().get_mut(&partition.id()).and_then(|damage| damage.skip.take());
         let mut failure = self.repair(&mut job, others).await.err();
@@ -238,11 +238,11 @@ impl Repairs {
     }
 
     /// Repairs as many extents as it can.
-    async fn repair(&self, job: &mut RepairJob, others: &OtherReplicas) -> Result<(), RepairFailure> {
+    async fn repair(&self, job: &mut RepairJob, others: &RepairPeers) -> Result<(), RepairFailure> {
         let id = job.repair.partition.id();
         let registration = self.registration(id).unwrap_or_default();
         let brokers = self.brokers(id);
-        let mut lacking = BTreeMap::<BrokerId, NoCopy>::new();
+        let mut lacking = BTreeMap::<BrokerId, ReplicaCopyError>::new();
         let mut local_failure = None;
         for (extent, live) in std::mem::take(&mut job.extents) {
             match replace(&job.repair, &extent, &live, &brokers, others).await {
@@ -259,8 +259,8 @@ impl Repairs {
             }
             job.extents.push((extent, live));
         }
-        let has_other_log = |id: &&BrokerId| lacking.get(id).is_some_and(|why| why.has_other_log());
-        let sources: Vec<_> = registration.isr.iter().filter(has_other_log).copied().collect();
+        let has_divergent_log = |id: &&BrokerId| lacking.get(id).is_some_and(|why| why.has_divergent_log());
+        let sources: Vec<_> = registration.isr.iter().filter(has_divergent_log).copied().collect();
         if job.extents.is_empty() || (self.find_source(job, &sources, others).await && self.rebuild(&job.repair).await)
         {
             job.extents.clear();
@@ -274,7 +274,7 @@ impl Repairs {
     }
 
     /// True if one of the in-sync `sources` can read all of its log. Continues where the last round has stopped.
-    async fn find_source(&self, job: &mut RepairJob, sources: &[BrokerId], others: &OtherReplicas) -> bool {
+    async fn find_source(&self, job: &mut RepairJob, sources: &[BrokerId], others: &RepairPeers) -> bool {
         let partition = job.repair.partition.clone();
         let deadline = self.env.now() + SCAN_TIME;
         let local_start = partition.tier_figures().map(|it| it.local_start);
@@ -284,7 +284,7 @@ impl Repairs {
         for &broker in sources {
             let reached = replicas.lock().get(&id).and_then(|damage| damage.readable_to.get(&broker).copied());
             let mut next = reached.unwrap_or(0).max(start);
-            let verdict = others.read_on(broker, id, &mut next, || self.env.now() < deadline).await;
+            let verdict = others.continue_reading(broker, id, &mut next, || self.env.now() < deadline).await;
             replicas.lock().entry(id).or_default().readable_to.insert(broker, next);
             job.is_unfinished = verdict.is_none();
             if verdict != Some(false) {
@@ -340,12 +340,12 @@ impl Repairs {
         };
         partition.set_withdrawn(WithdrawalCause::Repair, false);
         if has_resumed {
-            health.note_withdrawal_change(Some(partition.id()));
+            health.record_withdrawal_change(Some(partition.id()));
         }
     }
 
     /// Deletes the records that were set aside, once their replicas are in sync again or the space is needed.
-    async fn settle_set_aside(&self) {
+    async fn purge_set_aside(&self) {
         let health = self.health();
         let node = self.partitions.node();
         let directory = self.directory.clone();
@@ -353,16 +353,16 @@ impl Repairs {
             return;
         }
         let is_refetched = health.has_missed_logs.load(Ordering::Relaxed);
-        let verdict = if is_refetched { SetAsideVerdict::Replaced } else { SetAsideVerdict::Kept };
+        let verdict = if is_refetched { QuarantineDecision::Replaced } else { QuarantineDecision::Kept };
         let is_in_sync = |partition: &Arc<Partition>| {
             partition.directory() != Some(directory.id)
                 || self.registration(partition.id()).is_none_or(|it| it.isr.contains(&node))
         };
         let may_delete = directory.reserve().is_low() || self.partitions.all().iter().all(is_in_sync);
         let settle = move || {
-            let care = DirCare(&directory);
-            care.judge_set_aside(verdict)?;
-            may_delete.then(|| care.delete_replaced()).transpose().map(|_| care.has_set_aside())
+            let care = DirMaintenance(&directory);
+            care.resolve_quarantine(verdict)?;
+            may_delete.then(|| care.delete_replaced()).transpose().map(|_| care.has_quarantined())
         };
         match self.env.priority_blocking(settle).await {
             Ok(true) => {}
@@ -379,8 +379,8 @@ async fn replace(
     extent: &DamagedExtent,
     live: &Range<Offset>,
     brokers: &[BrokerId],
-    others: &OtherReplicas,
-) -> Result<Result<(), Vec<(BrokerId, NoCopy)>>, String> {
+    others: &RepairPeers,
+) -> Result<Result<(), Vec<(BrokerId, ReplicaCopyError)>>, String> {
     let mut lacking = Vec::new();
     if live.is_empty() {
         return repair.replace(extent, Vec::new()).await.map(|_| Ok(()));
@@ -393,7 +393,7 @@ async fn replace(
         match copy {
             Ok(batches) => match repair.replace(extent, batches).await? {
                 true => return Ok(Ok(())),
-                false => lacking.push((broker, NoCopy::Different)),
+                false => lacking.push((broker, ReplicaCopyError::Different)),
             },
             Err(why) => lacking.push((broker, why)),
         }

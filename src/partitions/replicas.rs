@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, KafkaUuid, LeaderEpoch, Offset};
 use ottla_base::sabotage;
-use ottla_metadata::{Altered, PartitionRegistration};
+use ottla_metadata::{AlterPartitionResult, PartitionRegistration};
 
 /// Brokers that may be in an ISR (registered, not fenced, not shutting down), each with its epoch.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -69,10 +69,10 @@ struct FollowerState {
     /// That directory was full at its last fetch, so it was not allowed to join the ISR.
     is_excluded: bool,
     /// The partition epoch in which the controller last rejected it as ineligible.
-    rejected_in: Option<i32>,
+    rejected_epoch: Option<i32>,
     fetched_ms: u64,
     /// The leader's log end offset at the time of the last fetch.
-    end_then: Option<Offset>,
+    last_fetch_leader_end: Option<Offset>,
     /// When the follower last had everything that the leader had; `None` if it never did.
     caught_up_ms: Option<u64>,
 }
@@ -88,20 +88,20 @@ impl FollowerState {
         let known = self.offset.filter(|_| fetch.log_end > fetch.offset);
         let known = known.max(sabotage::on(sabotage::FetchAheadAcknowledges).then_some(fetch.log_end));
         let offset = known.map_or(fetch.offset, |known| known.max(fetch.offset));
-        self.note_offset(offset, log_end, now_ms);
+        self.record_offset(offset, log_end, now_ms);
         self.log_start = fetch.log_start;
         self.broker_epoch = (fetch.broker_epoch >= 0).then_some(fetch.broker_epoch).or(self.broker_epoch);
         // A follower that is still syncing what there was at an earlier fetch is measured against that fetch.
-        if !self.end_then.is_some_and(|end| offset < end && end <= fetch.log_end) {
+        if !self.last_fetch_leader_end.is_some_and(|end| offset < end && end <= fetch.log_end) {
             self.fetched_ms = now_ms;
-            self.end_then = Some(log_end);
+            self.last_fetch_leader_end = Some(log_end);
         }
     }
 
-    fn note_offset(&mut self, offset: Offset, log_end: Offset, now_ms: u64) {
+    fn record_offset(&mut self, offset: Offset, log_end: Offset, now_ms: u64) {
         if offset >= log_end {
             self.caught_up_ms = Some(now_ms);
-        } else if self.end_then.is_some_and(|end| offset >= end) {
+        } else if self.last_fetch_leader_end.is_some_and(|end| offset >= end) {
             // It has everything that there was at its last fetch.
             self.caught_up_ms = self.caught_up_ms.max(Some(self.fetched_ms));
         }
@@ -149,7 +149,7 @@ pub struct Replicas {
     /// The controller still records that this leader was elected uncleanly and has not recovered.
     recovering: bool,
     /// A reassignment adds one replica, and ends when that is in sync.
-    adds_one: bool,
+    is_adding_replica: bool,
     proposed: Option<IsrProposal>,
     proposals: u64,
     /// Boxed, because there are one or two followers and a map node has space for eleven.
@@ -166,7 +166,7 @@ impl Replicas {
             partition_epoch: registration.partition_epoch,
             isr: registration.isr.clone(),
             recovering: registration.recovering,
-            adds_one: false,
+            is_adding_replica: false,
             proposed: None,
             proposals: 0,
             followers: BTreeMap::new(),
@@ -181,7 +181,7 @@ impl Replicas {
     }
 
     fn update_followers(&mut self, registration: &PartitionRegistration) {
-        self.adds_one = registration.adding.len() == 1;
+        self.is_adding_replica = registration.adding.len() == 1;
         self.followers.retain(|id, _| registration.replicas.contains(id));
         for &id in registration.replicas.iter().filter(|&&id| id != self.me) {
             self.followers.entry(id).or_default().directory = registration.directory(id);
@@ -193,7 +193,7 @@ impl Replicas {
     pub fn apply_registration(&mut self, registration: &PartitionRegistration) {
         if registration.partition_epoch == self.partition_epoch {
             // The controller's response arrived first, but does not report whether it completed a reassignment.
-            self.adds_one = registration.adding.len() == 1;
+            self.is_adding_replica = registration.adding.len() == 1;
         }
         if registration.partition_epoch <= self.partition_epoch {
             return;
@@ -206,7 +206,7 @@ impl Replicas {
     }
 
     /// Resets the followers' offsets, because the leader of a mirror has truncated its own log to `log_end`.
-    pub fn start_over(&mut self, log_end: Offset, now_ms: u64) {
+    pub fn reset_followers(&mut self, log_end: Offset, now_ms: u64) {
         self.epoch_start = log_end;
         for (id, follower) in &mut self.followers {
             let caught_up_ms = self.isr.contains(id).then_some(now_ms);
@@ -251,7 +251,7 @@ impl Replicas {
 
     fn min_isr(&self, rules: &IsrRules<'_>) -> usize {
         // Unlike in Kafka, a partition with fewer replicas than the minimum stays writable while it is moved.
-        rules.min_isr.min(self.followers.len() + usize::from(!self.adds_one)).max(1)
+        rules.min_isr.min(self.followers.len() + usize::from(!self.is_adding_replica)).max(1)
     }
 
     /// True if the ISR has `min.insync.replicas` members, so that acks=all can be satisfied.
@@ -260,7 +260,7 @@ impl Replicas {
     }
 
     /// True if everything below the high watermark is on `min.insync.replicas` replicas.
-    pub fn committed_on_minimum(&self, rules: &IsrRules<'_>) -> bool {
+    pub fn is_committed_on_min_isr(&self, rules: &IsrRules<'_>) -> bool {
         self.maximal_isr_len() >= self.min_isr(rules)
     }
 
@@ -291,24 +291,24 @@ impl Replicas {
 
     /// Records a follower's sync report that was valid and did not diverge. It takes effect only after a fetch from the
     /// same broker registration in this epoch.
-    pub fn note_sync(&mut self, report: &FollowerFetch, log_end: Offset, now_ms: u64) {
+    pub fn record_sync(&mut self, report: &FollowerFetch, log_end: Offset, now_ms: u64) {
         if let Some(follower) = self.followers.get_mut(&report.id)
             && follower.broker_epoch == Some(report.broker_epoch)
             && follower.offset.is_some_and(|known| known < report.offset)
         {
-            follower.note_offset(report.offset, log_end, now_ms);
+            follower.record_offset(report.offset, log_end, now_ms);
         }
     }
 
     /// Notes that the session of follower `id` had a request at `fetched_ms`, when the leader's log ended at `log_end`.
-    pub fn note_idle_fetch(&mut self, id: BrokerId, log_end: Offset, fetched_ms: u64) {
+    pub fn record_idle_fetch(&mut self, id: BrokerId, log_end: Offset, fetched_ms: u64) {
         if let Some(follower) = self.followers.get_mut(&id).filter(|follower| follower.offset >= Some(log_end)) {
             follower.caught_up_ms = follower.caught_up_ms.max(Some(fetched_ms));
         }
     }
 
     /// True if follower `id` is in the ISR and has everything up to `log_end`.
-    pub fn is_level(&self, id: BrokerId, log_end: Offset) -> bool {
+    pub fn is_at_log_end(&self, id: BrokerId, log_end: Offset) -> bool {
         self.isr.contains(&id) && self.followers.get(&id).is_some_and(|follower| follower.offset == Some(log_end))
     }
 
@@ -333,7 +333,7 @@ impl Replicas {
                 || (follower.offset.is_some()
                     && !follower.is_excluded
                     && follower.is_caught_up(log_end, rules)
-                    && self.may_join(id, rules));
+                    && self.is_isr_eligible(id, rules));
             if counts {
                 lowest = lowest.min(follower.offset.unwrap_or(-1));
             }
@@ -341,19 +341,19 @@ impl Replicas {
         lowest.max(current)
     }
 
-    fn may_join(&self, id: BrokerId, rules: &IsrRules<'_>) -> bool {
+    fn is_isr_eligible(&self, id: BrokerId, rules: &IsrRules<'_>) -> bool {
         let Some(registered) = rules.active.epoch(id) else { return false };
         let known = self.followers.get(&id).and_then(|follower| follower.broker_epoch);
         known.is_none_or(|known| known == registered)
     }
 
     /// Proposes adding `id` to the ISR, if it is eligible. Returns true if there is a new proposal.
-    pub fn propose_joining(&mut self, id: BrokerId, high_watermark: Offset, rules: &IsrRules<'_>) -> bool {
+    pub fn propose_expand(&mut self, id: BrokerId, high_watermark: Offset, rules: &IsrRules<'_>) -> bool {
         self.followers.entry(id).and_modify(|follower| follower.is_excluded = false);
         let offset = self.followers.get(&id).and_then(|follower| follower.offset);
         let reached = offset.is_some_and(|offset| offset >= high_watermark && offset >= self.epoch_start)
             || (offset.is_some() && sabotage::on(sabotage::JoinsTooEarly));
-        if self.proposed.is_some() || self.isr.contains(&id) || !reached || !self.may_join(id, rules) {
+        if self.proposed.is_some() || self.isr.contains(&id) || !reached || !self.is_isr_eligible(id, rules) {
             return false;
         }
         // It has all committed records, and is now granted the lag time to fetch the rest. Otherwise it would leave
@@ -375,7 +375,7 @@ impl Replicas {
 
     /// Keeps the high watermark from waiting for follower `id`, which cannot append records. Returns true if this makes
     /// a new proposal, because the follower is in the ISR and is missing records.
-    pub(crate) fn propose_leaving_full(&mut self, id: BrokerId, log_end: Offset, rules: &IsrRules<'_>) -> bool {
+    pub(crate) fn propose_shrink_full(&mut self, id: BrokerId, log_end: Offset, rules: &IsrRules<'_>) -> bool {
         let Some(follower) = self.followers.get_mut(&id) else { return false };
         if !self.isr.contains(&id) {
             // The high watermark waits for a follower that is about to join, which this one is not.
@@ -391,7 +391,7 @@ impl Replicas {
 
     /// Proposes an ISR without the followers that have lagged for too long. Returns those followers if there is a new
     /// proposal.
-    pub fn propose_leaving(&mut self, log_end: Offset, rules: &IsrRules<'_>) -> Vec<BrokerId> {
+    pub fn propose_shrink(&mut self, log_end: Offset, rules: &IsrRules<'_>) -> Vec<BrokerId> {
         if self.proposed.is_some() {
             return Vec::new();
         }
@@ -434,7 +434,7 @@ impl Replicas {
     }
 
     /// Applies the controller's response to a proposal.
-    pub fn apply_response(&mut self, proposal: &IsrProposal, response: &Altered) -> ProposalOutcome {
+    pub fn apply_response(&mut self, proposal: &IsrProposal, response: &AlterPartitionResult) -> ProposalOutcome {
         if self.proposed.as_ref() != Some(proposal) {
             return ProposalOutcome::Outdated;
         }
@@ -451,7 +451,7 @@ impl Replicas {
             }
             Err(code @ (ErrorCode::OperationNotAttempted | ErrorCode::IneligibleReplica)) => {
                 if *code == ErrorCode::IneligibleReplica {
-                    self.note_ineligible(proposal);
+                    self.record_ineligible(proposal);
                 }
                 self.proposed = None;
                 ProposalOutcome::Dropped
@@ -471,10 +471,10 @@ impl Replicas {
 
     /// One rejection may be a race with the metadata. After another, the high watermark stops waiting for the follower,
     /// which would otherwise qualify again indefinitely and hold up every write.
-    fn note_ineligible(&mut self, proposal: &IsrProposal) {
+    fn record_ineligible(&mut self, proposal: &IsrProposal) {
         for (id, _) in proposal.isr.iter().filter(|(id, _)| !self.isr.contains(id)) {
             let Some(follower) = self.followers.get_mut(id) else { continue };
-            if follower.rejected_in.replace(proposal.partition_epoch) == Some(proposal.partition_epoch) {
+            if follower.rejected_epoch.replace(proposal.partition_epoch) == Some(proposal.partition_epoch) {
                 follower.caught_up_ms = None;
             }
         }
@@ -489,7 +489,7 @@ impl Replicas {
     }
 
     /// Records an upper bound for the log start offset in the response to a follower's fetch.
-    pub fn note_reported_start(&mut self, id: BrokerId, log_start: Offset) {
+    pub fn record_reported_start(&mut self, id: BrokerId, log_start: Offset) {
         self.followers.iter_mut().filter(|(known, _)| **known == id).for_each(|(_, it)| it.reported_start = log_start);
     }
 

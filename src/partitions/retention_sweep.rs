@@ -18,10 +18,10 @@ use ottla_storage::dirs::DataDir;
 /// The default of `log.initial.task.delay.ms`.
 const FIRST_SWEEP: Duration = Duration::from_secs(30);
 /// Expired producers are deleted in steps, because their rows share the write queue with the batches of all partitions.
-const PRODUCERS_AT_ONCE: usize = 1000;
+const PRODUCERS_PER_STEP: usize = 1000;
 const PRODUCERS_PAUSE: Duration = Duration::from_millis(10);
 /// The number of partitions whose deletions may share a sync. Producers wait behind no more than this many.
-const PARTITIONS_AT_ONCE: usize = 64;
+const PARTITIONS_PER_STEP: usize = 64;
 
 /// The periodic retention task.
 #[derive(Clone)]
@@ -34,10 +34,10 @@ pub struct RetentionSweep {
 impl RetentionSweep {
     /// Applies retention every `log.retention.check.interval.ms`, forever.
     pub async fn run(self) {
-        join_all(self.partitions.log_dirs().open.iter().map(|directory| self.sweep_for_ever(directory))).await;
+        join_all(self.partitions.log_dirs().open.iter().map(|directory| self.run_sweeps(directory))).await;
     }
 
-    async fn sweep_for_ever(&self, directory: &DataDir) {
+    async fn run_sweeps(&self, directory: &DataDir) {
         let progress = SupervisedProgress::new(&self.env, format!("retention in {}", directory.path.display()));
         let interval =
             |config: &Config| Duration::from_millis(config.broker().log_retention_check_interval_ms.max(1) as u64);
@@ -63,9 +63,9 @@ impl RetentionSweep {
                 let mut next = Some(ProducerId::MIN);
                 while let Some(from) = next {
                     let count;
-                    (count, next) = partition.forget_some_producers(idle_ms_max, (from, PRODUCERS_AT_ONCE));
+                    (count, next) = partition.expire_idle_producers(idle_ms_max, (from, PRODUCERS_PER_STEP));
                     forgotten += count;
-                    if forgotten >= PRODUCERS_AT_ONCE {
+                    if forgotten >= PRODUCERS_PER_STEP {
                         forgotten = 0;
                         self.env.sleep(PRODUCERS_PAUSE).await;
                     }
@@ -82,7 +82,7 @@ impl RetentionSweep {
 }
 
 async fn expire(partitions: Vec<Arc<Partition>>, progress: &SupervisedProgress) {
-    for partitions in partitions.chunks(PARTITIONS_AT_ONCE) {
+    for partitions in partitions.chunks(PARTITIONS_PER_STEP) {
         progress.advance();
         join_all(partitions.iter().map(|partition| partition.expire())).await;
     }

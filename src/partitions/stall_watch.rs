@@ -24,7 +24,7 @@ use ottla_base::sabotage::{self, RepairSabotage};
 use ottla_config::{Config, later_settings};
 use ottla_metadata::Metadata;
 use ottla_metadata::resigning::{RESIGNATIONS_MAX, Resignation, pending_write, resign};
-use ottla_storage::dirs::{DataDir, DirCare, PerIo};
+use ottla_storage::dirs::{DataDir, DirMaintenance, PerIo};
 
 const TICK_MAX: Duration = Duration::from_secs(1);
 const TICK_MIN: Duration = Duration::from_millis(50);
@@ -32,10 +32,10 @@ const PROBATION_MAX: Duration = Duration::from_secs(120);
 /// How long a directory is full before its replicas leave their ISRs. Retention often frees space sooner.
 const FULL_DELAY: Duration = Duration::from_secs(3);
 /// After this time without a fault, the probation period is reset to its minimum.
-const FORGIVEN_AFTER: Duration = Duration::from_secs(600);
+const PROBATION_RESET_AFTER: Duration = Duration::from_secs(600);
 
 /// The watchdog task.
-pub(crate) struct StallWatch {
+pub(crate) struct DiskStallWatchdog {
     pub env: Env,
     pub directory: Arc<DataDir>,
     pub partitions: Partitions,
@@ -45,7 +45,7 @@ pub(crate) struct StallWatch {
 
 /// What one tick has measured.
 #[derive(Clone, Copy, Default)]
-struct DiskReading {
+struct DiskIoSample {
     ages: PerIo<Duration>,
     /// The age of the pending metadata write, if the quorum has other voters.
     metadata_age: Duration,
@@ -54,7 +54,7 @@ struct DiskReading {
     is_index_stopped: bool,
 }
 
-impl DiskReading {
+impl DiskIoSample {
     fn is_metadata_overdue(&self, timeout: Duration) -> bool {
         // The quorum first hands over its leadership, which causes writes of its own.
         self.metadata_age >= timeout * 5 / 2
@@ -63,19 +63,19 @@ impl DiskReading {
 
 /// Turns readings into faults. Pure.
 #[derive(Default)]
-struct StallJudge {
+struct DiskStallDetector {
     fault: Option<DirectoryFault>,
     /// The last reading was overdue. A single overdue reading may only mean that the whole process was paused.
     is_overdue: bool,
     unreadable_files: u64,
     failing_until: Option<Instant>,
     /// The number of faults since the last reset, and when the last one was seen.
-    strikes: u32,
+    fault_count: u32,
     last_seen: Option<Instant>,
 }
 
-impl StallJudge {
-    fn judge(&mut self, reading: DiskReading, timeout: Duration, now: Instant) -> Option<DirectoryFault> {
+impl DiskStallDetector {
+    fn evaluate(&mut self, reading: DiskIoSample, timeout: Duration, now: Instant) -> Option<DirectoryFault> {
         if std::mem::replace(&mut self.unreadable_files, reading.unreadable_files) < reading.unreadable_files
             || reading.is_index_stopped
         {
@@ -93,19 +93,19 @@ impl StallJudge {
         let quiet = self.last_seen.map_or(Duration::MAX, |seen| now - seen);
         if fault.is_some() {
             let is_new = self.fault.is_none_or(|held| held == DirectoryFault::Probation);
-            self.strikes = if quiet >= FORGIVEN_AFTER { 1 } else { self.strikes + u32::from(is_new) };
+            self.fault_count = if quiet >= PROBATION_RESET_AFTER { 1 } else { self.fault_count + u32::from(is_new) };
             self.last_seen = Some(now);
         }
-        let probation = timeout.saturating_mul(1 << self.strikes.saturating_sub(1).min(16)).min(PROBATION_MAX);
+        let probation = timeout.saturating_mul(1 << self.fault_count.saturating_sub(1).min(16)).min(PROBATION_MAX);
         self.fault = fault.or(self.fault.filter(|_| quiet < probation).map(|_| DirectoryFault::Probation));
         self.fault
     }
 }
 
-impl StallWatch {
+impl DiskStallWatchdog {
     /// Watches until the directory has failed.
     pub(crate) async fn run(self) {
-        let mut judge = StallJudge::default();
+        let mut judge = DiskStallDetector::default();
         let health = &self.partitions.replication().health;
         let mut probe = None::<JoinHandle<()>>;
         let mut resigning = None::<JoinHandle<()>>;
@@ -130,13 +130,13 @@ impl StallWatch {
                 last_write.1 = now;
             }
             let reading = self.read();
-            let fault = judge.judge(reading, timeout, now);
+            let fault = judge.evaluate(reading, timeout, now);
             health
                 .is_metadata_stalled
                 .store(fault.is_some() && reading.is_metadata_overdue(timeout), Ordering::Relaxed);
             let is_stalled = |age: Duration| fault.is_some() && judge.is_overdue && age >= timeout;
             let stalled = PerIo { writes: is_stalled(reading.ages.writes), reads: is_stalled(reading.ages.reads) };
-            DirCare(&self.directory).set_stalled(stalled);
+            DirMaintenance(&self.directory).set_stalled(stalled);
             health.set_blocked(self.directory.id, stalled.writes || stalled.reads || self.directory.engine().is_full());
             let mut leaving = self.check_space(&mut full_since);
             if fault.is_some() || before.is_some() {
@@ -184,18 +184,18 @@ impl StallWatch {
         let env = self.env.clone();
         let directory = self.directory.clone();
         let probe = move || {
-            DirCare(&directory).can_read();
-            DirCare(&directory).probe();
+            DirMaintenance(&directory).can_read();
+            DirMaintenance(&directory).probe();
         };
         self.env.spawn(async move { env.priority_blocking(probe).await })
     }
 
-    fn read(&self) -> DiskReading {
-        let care = DirCare(&self.directory);
+    fn read(&self) -> DiskIoSample {
+        let care = DirMaintenance(&self.directory);
         let (age, has_other_voters) = pending_write(&self.metadata);
         self.partitions.replication().health.is_metadata_blocked.store(age >= TICK_MAX / 2, Ordering::Relaxed);
         let metadata_age = if has_other_voters { age } else { Duration::ZERO };
-        DiskReading {
+        DiskIoSample {
             ages: care.io_ages(),
             metadata_age,
             unreadable_files: care.damage_counts().unreadable,
@@ -270,12 +270,16 @@ mod tests {
 
     /// The verdict of each second, for writes that hang during the given seconds.
     fn verdicts(hangs: &[std::ops::Range<u64>], timeout: Duration) -> Vec<Option<DirectoryFault>> {
-        let mut judge = StallJudge::default();
+        let mut judge = DiskStallDetector::default();
         let began = Env::real().now();
         let verdict = |second: u64| {
             let age = hangs.iter().find(|hang| hang.contains(&second)).map_or(0, |hang| second - hang.start);
             let ages = PerIo { writes: Duration::from_secs(age), reads: Duration::ZERO };
-            judge.judge(DiskReading { ages, ..DiskReading::default() }, timeout, began + Duration::from_secs(second))
+            judge.evaluate(
+                DiskIoSample { ages, ..DiskIoSample::default() },
+                timeout,
+                began + Duration::from_secs(second),
+            )
         };
         (0..1000).map(verdict).collect()
     }
@@ -296,10 +300,11 @@ mod tests {
 
     #[test]
     fn a_read_error_is_a_fault_for_half_of_the_timeout() {
-        let mut judge = StallJudge::default();
+        let mut judge = DiskStallDetector::default();
         let began = Env::real().now();
-        let reading = DiskReading { unreadable_files: 1, ..DiskReading::default() };
-        let verdicts = [0, 3, 4, 20].map(|second| judge.judge(reading, TIMEOUT, began + Duration::from_secs(second)));
+        let reading = DiskIoSample { unreadable_files: 1, ..DiskIoSample::default() };
+        let verdicts =
+            [0, 3, 4, 20].map(|second| judge.evaluate(reading, TIMEOUT, began + Duration::from_secs(second)));
         assert_eq!(verdicts, [Some(ReadsFail), Some(ReadsFail), Some(Probation), None]);
     }
 }

@@ -15,17 +15,17 @@ use ottla_storage::state::LogRole;
 
 /// The properties of a log that the choice depends on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Candidate {
+pub(super) struct StoredLogCandidate {
     pub directory: KafkaUuid,
     pub role: LogRole,
     /// The latest leader epoch and the log end offset. A higher value means a newer log.
     pub age: (Option<LeaderEpoch>, Offset),
 }
 
-impl Candidate {
-    fn of(log: &PartitionLog) -> Candidate {
+impl StoredLogCandidate {
+    fn of(log: &PartitionLog) -> StoredLogCandidate {
         let age = (log.epochs().latest(), log.log_end());
-        Candidate { directory: log.directory(), role: log.role(), age }
+        StoredLogCandidate { directory: log.directory(), role: log.role(), age }
     }
 }
 
@@ -33,14 +33,14 @@ impl Candidate {
 pub(super) struct KnownDirs {
     pub directories: BTreeSet<KafkaUuid>,
     /// Some other directories could not be opened.
-    pub some_missing: bool,
+    pub has_missing_dirs: bool,
     /// The directory in which the controller believes the replica to be.
     pub assigned: KafkaUuid,
 }
 
 /// The choice, as indexes of the candidates.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct Choice {
+pub(super) struct StoredLogSelection {
     pub log: Option<usize>,
     pub future: Option<usize>,
     /// The log that a move has replaced.
@@ -64,7 +64,7 @@ pub(super) struct StoredLogs {
 impl StoredLogs {
     /// Classifies the logs of one partition. A log without a role stays on disk unchanged.
     pub(super) fn sort(logs: Vec<PartitionLog>, dirs: &KnownDirs) -> StoredLogs {
-        let candidates: Vec<Candidate> = logs.iter().map(Candidate::of).collect();
+        let candidates: Vec<StoredLogCandidate> = logs.iter().map(StoredLogCandidate::of).collect();
         let choice = choose(&candidates, dirs);
         let mut found = StoredLogs { unknown: choice.unknown, ..StoredLogs::default() };
         for (at, log) in logs.into_iter().enumerate() {
@@ -89,35 +89,36 @@ impl StoredLogs {
 }
 
 /// Decides which log is the partition's current one.
-pub(super) fn choose(candidates: &[Candidate], dirs: &KnownDirs) -> Choice {
-    let newest = |wanted: &dyn Fn(&Candidate) -> bool| {
+pub(super) fn choose(candidates: &[StoredLogCandidate], dirs: &KnownDirs) -> StoredLogSelection {
+    let newest = |wanted: &dyn Fn(&StoredLogCandidate) -> bool| {
         let all = candidates.iter().enumerate().filter(|(_, candidate)| wanted(candidate));
-        let rank = |candidate: &Candidate| (candidate.directory == dirs.assigned, candidate.age, candidate.directory);
+        let rank =
+            |candidate: &StoredLogCandidate| (candidate.directory == dirs.assigned, candidate.age, candidate.directory);
         all.max_by_key(|(_, candidate)| rank(candidate)).map(|(at, _)| at)
     };
-    let is_log = |candidate: &Candidate| !matches!(candidate.role, LogRole::Future { .. });
+    let is_log = |candidate: &StoredLogCandidate| !matches!(candidate.role, LogRole::Future { .. });
     let is_in = |directory: KafkaUuid| candidates.iter().any(|other| other.directory == directory && is_log(other));
-    let has_left = |candidate: &Candidate| matches!(candidate.role, LogRole::Leaving { to } if is_in(to));
+    let has_left = |candidate: &StoredLogCandidate| matches!(candidate.role, LogRole::Leaving { to } if is_in(to));
     // Two logs should never each be leaving for the other's directory. If they are, the controller's assignment
     // decides.
     let log = newest(&|candidate| is_log(candidate) && !has_left(candidate)).or_else(|| newest(&is_log));
     let Some(log) = log else {
         // A future log is useless without its source log, unless that is in a missing directory.
-        let obsolete = if dirs.some_missing { Vec::new() } else { (0..candidates.len()).collect() };
-        return Choice { obsolete, ..Choice::default() };
+        let obsolete = if dirs.has_missing_dirs { Vec::new() } else { (0..candidates.len()).collect() };
+        return StoredLogSelection { obsolete, ..StoredLogSelection::default() };
     };
     let here = candidates[log].directory;
-    let is_missing = |id: KafkaUuid| dirs.some_missing && !is_reserved(id) && !dirs.directories.contains(&id);
+    let is_missing = |id: KafkaUuid| dirs.has_missing_dirs && !is_reserved(id) && !dirs.directories.contains(&id);
     if matches!(candidates[log].role, LogRole::Leaving { to } if is_missing(to)) || is_missing(dirs.assigned) {
-        return Choice { unknown: true, ..Choice::default() };
+        return StoredLogSelection { unknown: true, ..StoredLogSelection::default() };
     }
-    let is_future = |candidate: &Candidate| candidate.role == (LogRole::Future { from: here });
+    let is_future = |candidate: &StoredLogCandidate| candidate.role == (LogRole::Future { from: here });
     let future = newest(&is_future);
     let replaced = newest(&|candidate| candidate.role == (LogRole::Leaving { to: here }));
     // A second settled log is in a directory that came back after it had been replaced.
     let is_obsolete = |at: &usize| ![Some(log), future, replaced].contains(&Some(*at));
     let obsolete = (0..candidates.len()).filter(is_obsolete).collect();
-    Choice { log: Some(log), future, replaced, obsolete, unknown: false }
+    StoredLogSelection { log: Some(log), future, replaced, obsolete, unknown: false }
 }
 
 #[cfg(test)]
@@ -137,38 +138,40 @@ mod tests {
         LogRole::Future { from }
     }
 
-    fn chosen(logs: &[(KafkaUuid, LogRole, Offset)], open: &[KafkaUuid], some_missing: bool) -> Choice {
-        choose_among(logs, open, some_missing, A)
+    fn chosen(logs: &[(KafkaUuid, LogRole, Offset)], open: &[KafkaUuid], has_missing_dirs: bool) -> StoredLogSelection {
+        choose_among(logs, open, has_missing_dirs, A)
     }
 
     fn choose_among(
         logs: &[(KafkaUuid, LogRole, Offset)],
         open: &[KafkaUuid],
-        some_missing: bool,
+        has_missing_dirs: bool,
         assigned: KafkaUuid,
-    ) -> Choice {
-        let candidates: Vec<Candidate> =
-            logs.iter().map(|&(directory, role, end)| Candidate { directory, role, age: (Some(1), end) }).collect();
-        choose(&candidates, &KnownDirs { directories: open.iter().copied().collect(), some_missing, assigned })
+    ) -> StoredLogSelection {
+        let candidates: Vec<StoredLogCandidate> = logs
+            .iter()
+            .map(|&(directory, role, end)| StoredLogCandidate { directory, role, age: (Some(1), end) })
+            .collect();
+        choose(&candidates, &KnownDirs { directories: open.iter().copied().collect(), has_missing_dirs, assigned })
     }
 
     #[test]
     fn a_start_continues_a_move_that_was_interrupted_anywhere() {
         let all = [A, B, C];
-        let log = |log| Choice { log: Some(log), ..Choice::default() };
+        let log = |log| StoredLogSelection { log: Some(log), ..StoredLogSelection::default() };
         let begun = chosen(&[(A, SETTLED, 9), (B, future(A), 5)], &all, false);
-        assert_eq!(begun, Choice { future: Some(1), ..log(0) });
+        assert_eq!(begun, StoredLogSelection { future: Some(1), ..log(0) });
         let said = chosen(&[(A, leaving(B), 9), (B, future(A), 9)], &all, false);
-        assert_eq!(said, Choice { future: Some(1), ..log(0) });
+        assert_eq!(said, StoredLogSelection { future: Some(1), ..log(0) });
         let arrived = chosen(&[(A, leaving(B), 9), (B, SETTLED, 9)], &all, false);
-        assert_eq!(arrived, Choice { replaced: Some(0), ..log(1) });
+        assert_eq!(arrived, StoredLogSelection { replaced: Some(0), ..log(1) });
         assert_eq!(chosen(&[(B, SETTLED, 9)], &all, false), log(0));
         assert_eq!(chosen(&[(A, leaving(B), 9)], &all, false), log(0), "the move was cancelled");
     }
 
     #[test]
     fn a_partition_stays_offline_if_its_log_may_be_missing() {
-        let unknown = Choice { unknown: true, ..Choice::default() };
+        let unknown = StoredLogSelection { unknown: true, ..StoredLogSelection::default() };
         assert_eq!(chosen(&[(A, leaving(B), 9)], &[A], true), unknown);
         assert_eq!(chosen(&[(A, leaving(B), 9), (C, future(A), 2)], &[A, C], true), unknown);
         assert_eq!(
@@ -178,8 +181,11 @@ mod tests {
         );
         assert_eq!(chosen(&[(A, leaving(B), 9), (B, future(A), 3)], &[A, B], true).log, Some(0), "another is missing");
         let only_a_copy = [(B, future(A), 9)];
-        assert_eq!(chosen(&only_a_copy, &[B], true), Choice::default());
-        assert_eq!(chosen(&only_a_copy, &[B], false), Choice { obsolete: vec![0], ..Choice::default() });
+        assert_eq!(chosen(&only_a_copy, &[B], true), StoredLogSelection::default());
+        assert_eq!(
+            chosen(&only_a_copy, &[B], false),
+            StoredLogSelection { obsolete: vec![0], ..StoredLogSelection::default() }
+        );
         assert_eq!(chosen(&[(B, SETTLED, 9)], &[B], true), unknown, "it may be one that was replaced long ago");
         assert_eq!(chosen(&[(B, SETTLED, 9)], &[B], false).log, Some(0));
         assert_eq!(chosen(&[(B, SETTLED, 9)], &[A, B], true).log, Some(0), "it has moved");
@@ -191,27 +197,34 @@ mod tests {
         let zombies = [(A, future(B), 9), (C, SETTLED, 7), (B, future(C), 3)];
         assert_eq!(
             chosen(&zombies, &all, false),
-            Choice { log: Some(1), future: Some(2), obsolete: vec![0], ..Choice::default() }
+            StoredLogSelection { log: Some(1), future: Some(2), obsolete: vec![0], ..StoredLogSelection::default() }
         );
         let twice = [(B, SETTLED, 9), (A, SETTLED, 7)];
-        let there = Choice { log: Some(1), obsolete: vec![0], ..Choice::default() };
+        let there = StoredLogSelection { log: Some(1), obsolete: vec![0], ..StoredLogSelection::default() };
         assert_eq!(chosen(&twice, &[A, B], false), there, "the one that the controller knows");
         let thrice = [(A, leaving(B), 9), (B, future(A), 5), (C, SETTLED, 99)];
-        let moving = Choice { log: Some(0), future: Some(1), obsolete: vec![2], ..Choice::default() };
+        let moving =
+            StoredLogSelection { log: Some(0), future: Some(1), obsolete: vec![2], ..StoredLogSelection::default() };
         assert_eq!(chosen(&thrice, &all, false), moving, "also while it moves");
         let arrived = [(A, leaving(B), 9), (B, SETTLED, 9), (C, SETTLED, 99)];
-        let there = Choice { log: Some(1), replaced: Some(0), obsolete: vec![2], ..Choice::default() };
+        let there =
+            StoredLogSelection { log: Some(1), replaced: Some(0), obsolete: vec![2], ..StoredLogSelection::default() };
         assert_eq!(choose_among(&arrived, &all, false, B), there, "and when it has moved");
     }
 
     #[test]
     fn the_last_log_of_several_moves_is_the_partitions() {
         let chain = [(A, leaving(B), 9), (B, leaving(C), 9), (C, future(B), 9)];
-        let there = Choice { log: Some(1), future: Some(2), replaced: Some(0), ..Choice::default() };
+        let there =
+            StoredLogSelection { log: Some(1), future: Some(2), replaced: Some(0), ..StoredLogSelection::default() };
         assert_eq!(chosen(&chain, &[A, B, C], false), there, "whatever the controller has heard");
-        assert_eq!(chosen(&chain[..2], &[A, B], true), Choice { unknown: true, ..Choice::default() });
+        assert_eq!(
+            chosen(&chain[..2], &[A, B], true),
+            StoredLogSelection { unknown: true, ..StoredLogSelection::default() }
+        );
         let ended = [(A, leaving(B), 9), (B, leaving(C), 9), (C, SETTLED, 9)];
-        let there = Choice { log: Some(2), replaced: Some(1), obsolete: vec![0], ..Choice::default() };
+        let there =
+            StoredLogSelection { log: Some(2), replaced: Some(1), obsolete: vec![0], ..StoredLogSelection::default() };
         assert_eq!(chosen(&ended, &[A, B, C], false), there);
         let circle = [(A, leaving(B), 9), (B, leaving(A), 11)];
         assert_eq!(choose_among(&circle, &[A, B], false, B).log, Some(1));

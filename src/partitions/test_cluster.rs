@@ -150,7 +150,7 @@ impl TestCluster {
     }
 
     /// The controller accepts the proposal of `leader`.
-    pub(super) fn agree(&mut self, leader: i32) {
+    pub(super) fn accept_proposal(&mut self, leader: i32) {
         let proposal = self.partition(leader).isr_proposal().unwrap();
         self.registration.isr = proposal.isr.iter().map(|(id, _)| *id).collect();
         self.registration.partition_epoch += 1;

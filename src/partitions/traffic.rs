@@ -27,7 +27,7 @@ pub struct PartitionMeters {
     pub failed_fetch: AtomicU64,
     /// Shares a word with the flag below, so that a partition stays in its allocator size class.
     pub corrupt_reads: AtomicU32,
-    is_noted: AtomicBool,
+    is_recorded: AtomicBool,
 }
 
 /// Bytes and records from producers and to consumers.
@@ -60,7 +60,7 @@ pub struct RecentTraffic {
 impl RecentTraffic {
     /// Must be called before the bytes or records of a partition are counted.
     pub(super) fn note(&self, id: TopicIdPartition, meters: &PartitionMeters) {
-        if !meters.is_noted.load(Ordering::Relaxed) && !meters.is_noted.swap(true, Ordering::Relaxed) {
+        if !meters.is_recorded.load(Ordering::Relaxed) && !meters.is_recorded.swap(true, Ordering::Relaxed) {
             self.running.lock().1.push((id, meters.counts()));
         }
     }
@@ -108,7 +108,7 @@ impl RecentTraffic {
 impl PartitionMeters {
     /// The counters at the end of a period. Their next change is recorded again.
     pub(super) fn end_period(&self) -> TrafficCounts {
-        self.is_noted.store(false, Ordering::Relaxed);
+        self.is_recorded.store(false, Ordering::Relaxed);
         self.counts()
     }
 

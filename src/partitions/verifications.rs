@@ -11,10 +11,10 @@ use std::collections::BTreeMap;
 
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{ProducerId, ProducerIdentity, WallMillis};
-use ottla_base::verified::{VerificationId, Verified};
+use ottla_base::verified::{TxnVerificationState, VerificationId};
 use ottla_records::{BatchHeader, TransactionMarker};
 use ottla_storage::append_origin::AppendOrigin;
-use ottla_storage::producers::{Producers, Sequence};
+use ottla_storage::producers::{Producers, SequenceCheck};
 
 #[derive(Clone, Copy, Debug)]
 struct Verification {
@@ -66,19 +66,22 @@ impl Verifications {
         producers: &Producers,
         header: &BatchHeader,
         origin: AppendOrigin,
-        verified: Verified,
+        verified: TxnVerificationState,
     ) -> Result<(), ErrorCode> {
-        if verified == Verified::Unchecked || producers.has_open_txn(header.producer_id, header.producer_epoch) {
+        if verified == TxnVerificationState::Unchecked
+            || producers.has_open_txn(header.producer_id, header.producer_epoch)
+        {
             return Ok(());
         }
         // A duplicate batch is acknowledged again, and a stale epoch has its own error.
         if matches!(
             producers.check(header, origin),
-            Ok(Sequence::Duplicate { .. }) | Err(ErrorCode::InvalidProducerEpoch)
+            Ok(SequenceCheck::Duplicate { .. }) | Err(ErrorCode::InvalidProducerEpoch)
         ) {
             return Ok(());
         }
-        let known = self.producers.get(&header.producer_id).filter(|known| verified == Verified::By(known.id));
+        let known =
+            self.producers.get(&header.producer_id).filter(|known| verified == TxnVerificationState::By(known.id));
         let known = known.ok_or(ErrorCode::InvalidTxnState)?;
         if known.adds {
             producers.check_first(header)?;
@@ -138,15 +141,15 @@ mod tests {
     }
 
     impl Log {
-        fn request(&mut self, epoch: i16, sequence: i32, adds: bool) -> Result<Verified, ErrorCode> {
+        fn request(&mut self, epoch: i16, sequence: i32, adds: bool) -> Result<TxnVerificationState, ErrorCode> {
             let producer = ProducerIdentity { epoch, ..PRODUCER };
-            self.verifications.begin(producer, sequence, adds, 0).map(Verified::By)
+            self.verifications.begin(producer, sequence, adds, 0).map(TxnVerificationState::By)
         }
 
-        fn append(&mut self, epoch: i16, sequence: i32, verified: Verified) -> Result<(), ErrorCode> {
+        fn append(&mut self, epoch: i16, sequence: i32, verified: TxnVerificationState) -> Result<(), ErrorCode> {
             let header = header(epoch, sequence);
             self.verifications.admit(&self.producers, &header, AppendOrigin::Client, verified)?;
-            if self.producers.check(&header, AppendOrigin::Client)? != Sequence::New {
+            if self.producers.check(&header, AppendOrigin::Client)? != SequenceCheck::New {
                 return Ok(());
             }
             self.producers.note(&header, self.end, None, 0);
@@ -167,16 +170,16 @@ mod tests {
     #[test]
     fn a_transaction_begins_with_the_word_of_its_coordinator() {
         let mut log = Log::default();
-        assert_eq!(log.append(3, 0, Verified::Open), Err(ErrorCode::InvalidTxnState));
+        assert_eq!(log.append(3, 0, TxnVerificationState::Open), Err(ErrorCode::InvalidTxnState));
         let verified = log.request(3, 0, false).unwrap();
         assert_eq!(log.append(3, 0, verified), Ok(()));
-        assert_eq!(log.append(3, 1, Verified::Open), Ok(()), "it is open now");
+        assert_eq!(log.append(3, 1, TxnVerificationState::Open), Ok(()), "it is open now");
         log.end(3);
-        assert_eq!(log.append(3, 1, Verified::Open), Ok(()), "a repeated batch is acknowledged");
-        assert_eq!(log.append(3, 2, Verified::Open), Err(ErrorCode::InvalidTxnState));
-        assert_eq!(log.append(2, 0, Verified::Open), Err(ErrorCode::InvalidProducerEpoch));
+        assert_eq!(log.append(3, 1, TxnVerificationState::Open), Ok(()), "a repeated batch is acknowledged");
+        assert_eq!(log.append(3, 2, TxnVerificationState::Open), Err(ErrorCode::InvalidTxnState));
+        assert_eq!(log.append(2, 0, TxnVerificationState::Open), Err(ErrorCode::InvalidProducerEpoch));
         assert_eq!(log.append(3, 2, verified), Err(ErrorCode::InvalidTxnState), "that was another transaction");
-        assert_eq!(log.append(3, 2, Verified::Unchecked), Ok(()));
+        assert_eq!(log.append(3, 2, TxnVerificationState::Unchecked), Ok(()));
     }
 
     #[test]

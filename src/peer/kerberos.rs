@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use ottla_base::env::Env;
 use ottla_security::kerberos::{
-    InitialResponse, KerberosClient, KerberosName, KerberosTicket, Keytab, TicketSource, cached_ticket, kdc_error_code,
+    AsResponse, KerberosClient, KerberosName, KerberosTicket, Keytab, TicketSource, cached_ticket, kdc_error_code,
 };
 
 const KDC_TIMEOUT: Duration = Duration::from_secs(3);
@@ -20,7 +20,7 @@ const RESPONSE_BYTES_MAX: u32 = 256 << 10;
 const UNKNOWN_SERVICE: i64 = 7;
 const KDC_UNAVAILABLE: i64 = 29;
 /// The pause after a failure, so that a wrong key does not flood the KDC.
-const FAILURE_PAUSE: Duration = Duration::from_millis(500);
+const FAILURE_BACKOFF: Duration = Duration::from_millis(500);
 
 /// A ticket for the broker at `host`. The error is a sentence for the operator.
 pub(super) async fn service_ticket(
@@ -28,7 +28,7 @@ pub(super) async fn service_ticket(
     client: &Arc<KerberosClient>,
     host: &str,
 ) -> Result<Arc<KerberosTicket>, String> {
-    let service = client.service_at(host)?;
+    let service = client.service_principal(host)?;
     let held = client.tickets.lock().get(&service).filter(|ticket| env.wall_ms() < ticket.end_ms).cloned();
     if let Some(ticket) = &held
         && (env.wall_ms() < ticket.renew_ms.load(Ordering::Relaxed) || client.turn.available_permits() == 0)
@@ -45,7 +45,7 @@ pub(super) async fn service_ticket(
 
 /// Checks that the KDC accepts the client's credentials.
 pub async fn check_credentials(env: &Env, client: &KerberosClient) -> Result<(), String> {
-    granting_ticket(env, client).await.map(drop)
+    ticket_granting_ticket(env, client).await.map(drop)
 }
 
 async fn renew(env: Env, client: Arc<KerberosClient>, service: KerberosName) -> Result<Arc<KerberosTicket>, String> {
@@ -57,26 +57,26 @@ async fn renew(env: Env, client: Arc<KerberosClient>, service: KerberosName) -> 
         return Ok(ticket);
     }
     let fetched = async {
-        let granting = granting_ticket(&env, &client).await?;
-        let exchange = client.service_request(&granting, service.clone(), env.wall_ms());
+        let granting = ticket_granting_ticket(&env, &client).await?;
+        let exchange = client.tgs_request(&granting, service.clone(), env.wall_ms());
         let response = send(&env, &client, &exchange.request).await?;
         if kdc_error_code(&response).is_some_and(|code| code != UNKNOWN_SERVICE) {
             granting.renew_ms.store(0, Ordering::Relaxed);
         }
-        exchange.service_response(&granting, &response)
+        exchange.tgs_response(&granting, &response)
     };
     match fetched.await {
         Ok(ticket) => Ok(keep(&env, &client, service, ticket)),
         Err(why) => {
             let why = format!("cannot obtain a Kerberos ticket for {service}: {why}");
             tracing::warn!("{why}");
-            env.sleep(FAILURE_PAUSE).await;
+            env.sleep(FAILURE_BACKOFF).await;
             Err(why)
         }
     }
 }
 
-async fn granting_ticket(env: &Env, client: &KerberosClient) -> Result<Arc<KerberosTicket>, String> {
+async fn ticket_granting_ticket(env: &Env, client: &KerberosClient) -> Result<Arc<KerberosTicket>, String> {
     let service = client.ticket_granting_service();
     if let Some(ticket) = fresh(env, client, &service) {
         return Ok(ticket);
@@ -99,13 +99,13 @@ async fn authenticate(env: &Env, client: &KerberosClient, keytab: &Keytab) -> Re
     client.check_relogin(keytab, env.wall_ms())?;
     let mut preauthentication = None;
     loop {
-        let exchange = client.initial_request(keytab, preauthentication, env.wall_ms());
-        match exchange.initial_response(keytab, &send(env, client, &exchange.request).await?)? {
-            InitialResponse::Ticket(ticket) => return Ok(ticket),
-            InitialResponse::PreauthenticationRequired(kind) if preauthentication.is_none() => {
+        let exchange = client.as_request(keytab, preauthentication, env.wall_ms());
+        match exchange.as_response(keytab, &send(env, client, &exchange.request).await?)? {
+            AsResponse::Ticket(ticket) => return Ok(ticket),
+            AsResponse::PreauthenticationRequired(kind) if preauthentication.is_none() => {
                 preauthentication = Some(kind);
             }
-            InitialResponse::PreauthenticationRequired(_) => {
+            AsResponse::PreauthenticationRequired(_) => {
                 return Err("the KDC requires a pre-authentication method other than an encrypted timestamp".into());
             }
         }

@@ -38,8 +38,8 @@ use tokio::time::Instant;
 
 use ottla_base::env::{BoxFuture, Duplex, Env};
 use ottla_security::listeners::{OutgoingLogin, OutgoingSecurity, outgoing_login};
-use ottla_wire::frame::{FrameBuffer, FrameRefused, SIZE_BYTES};
-use ottla_wire::header::{self, RequestHead};
+use ottla_wire::frame::{FrameBuffer, InvalidFrameSize, SIZE_BYTES};
+use ottla_wire::header::{self, WireRequestHeader};
 use ottla_wire::{bridge, guard, schema};
 
 /// The maximum number of requests in flight on one connection. The queue holds as many again, and further callers wait
@@ -69,43 +69,43 @@ impl fmt::Display for Address {
     }
 }
 
-/// Marks the failure of a connection to a web server. [`PeerFailed`] is exported, and holds only text.
+/// Marks the failure of a connection to a web server. [`PeerRequestError`] is exported, and holds only text.
 pub const HTTP_PORT: &str = "this port serves HTTP, not the Kafka protocol";
 
 /// Why a request has no response, in a sentence for the log.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum PeerFailed {
+pub enum PeerRequestError {
     /// The request was not sent, so it had no effect.
     NotSent(String),
     /// The request was sent and may take effect.
     Unanswered(String),
 }
 
-impl fmt::Display for PeerFailed {
+impl fmt::Display for PeerRequestError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (PeerFailed::NotSent(why) | PeerFailed::Unanswered(why)) = self;
+        let (PeerRequestError::NotSent(why) | PeerRequestError::Unanswered(why)) = self;
         f.write_str(why)
     }
 }
 
-impl std::error::Error for PeerFailed {}
+impl std::error::Error for PeerRequestError {}
 
 /// Opens and authenticates all connections to other nodes of the cluster. Cheap to clone.
 #[derive(Clone)]
 pub struct Connector {
     env: Env,
     security: Arc<OutgoingSecurity>,
-    signer: Option<Arc<dyn LoginSigner>>,
+    signer: Option<Arc<dyn SaslMessageSigner>>,
 }
 
 /// Creates the single message of a SASL authentication, once for each connection.
-pub trait LoginSigner: Send + Sync {
+pub trait SaslMessageSigner: Send + Sync {
     fn mechanism(&self) -> &'static str;
     fn message<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Result<Vec<u8>, String>>;
 }
 
 /// Returns a connector that authenticates with `signer`.
-pub fn with_signer(connector: Connector, signer: Arc<dyn LoginSigner>) -> Connector {
+pub fn with_signer(connector: Connector, signer: Arc<dyn SaslMessageSigner>) -> Connector {
     Connector { signer: Some(signer), ..connector }
 }
 
@@ -158,10 +158,10 @@ impl Connector {
                 stream = tls.connect(&address.host, stream).await?;
             }
             let session = match (&self.signer, outgoing_login(&self.security)) {
-                (Some(signer), _) => login::log_in_signed(&mut *stream, &**signer, &address.host).await?,
+                (Some(signer), _) => login::authenticate_signed(&mut *stream, &**signer, &address.host).await?,
                 (None, Some(OutgoingLogin::Base(base))) => login::log_in(&self.env, &mut *stream, &base).await?,
                 (None, Some(OutgoingLogin::Kerberos(client))) => {
-                    login::log_in_with_kerberos(&self.env, &mut *stream, &client, &address.host).await?
+                    login::authenticate_kerberos(&self.env, &mut *stream, &client, &address.host).await?
                 }
                 (None, None) => None,
             };
@@ -190,9 +190,9 @@ struct QueuedRequest {
     version: i16,
     body: Bytes,
     deadline: Instant,
-    response: oneshot::Sender<Result<Bytes, PeerFailed>>,
+    response: oneshot::Sender<Result<Bytes, PeerRequestError>>,
     /// The request is sent even though nothing waits for its response.
-    is_posted: bool,
+    is_one_way: bool,
 }
 
 impl Peer {
@@ -207,11 +207,15 @@ impl Peer {
         version: i16,
         request: &Q,
         deadline: Duration,
-    ) -> Result<Q::Response, PeerFailed> {
-        let body = encode(version, request).map_err(PeerFailed::NotSent)?;
+    ) -> Result<Q::Response, PeerRequestError> {
+        let body = encode(version, request).map_err(PeerRequestError::NotSent)?;
         let response = self.call_raw(Q::KEY, version, body, deadline).await?;
         decode::<Q>(version, response).map_err(|why| {
-            PeerFailed::Unanswered(format!("{}: cannot decode the response for API {}: {why}", self.address, Q::KEY))
+            PeerRequestError::Unanswered(format!(
+                "{}: cannot decode the response for API {}: {why}",
+                self.address,
+                Q::KEY
+            ))
         })
     }
 
@@ -221,7 +225,7 @@ impl Peer {
         let deadline = self.env.now() + deadline;
         let response = oneshot::channel().0;
         let _ =
-            self.calls.try_send(QueuedRequest { api_key: Q::KEY, version, body, deadline, response, is_posted: true });
+            self.calls.try_send(QueuedRequest { api_key: Q::KEY, version, body, deadline, response, is_one_way: true });
     }
 
     /// Sends an already encoded body and returns the response body, which has not been validated.
@@ -231,26 +235,26 @@ impl Peer {
         version: i16,
         body: Bytes,
         deadline: Duration,
-    ) -> Result<Bytes, PeerFailed> {
-        let ended = || PeerFailed::NotSent(format!("{}: this node is shutting down", self.address));
+    ) -> Result<Bytes, PeerRequestError> {
+        let ended = || PeerRequestError::NotSent(format!("{}: this node is shutting down", self.address));
         let (response, receiver) = oneshot::channel();
         let deadline = self.env.now() + deadline;
-        let call = QueuedRequest { api_key, version, body, deadline, response, is_posted: false };
+        let call = QueuedRequest { api_key, version, body, deadline, response, is_one_way: false };
         let sent = tokio::select! {
             biased;
             sent = self.calls.send(call) => sent,
-            () = self.env.sleep_until(deadline) => return Err(timed_out(&self.address, PeerFailed::NotSent)),
+            () = self.env.sleep_until(deadline) => return Err(timed_out(&self.address, PeerRequestError::NotSent)),
         };
         sent.map_err(|_| ended())?;
         tokio::select! {
             biased;
             response = receiver => response.map_err(|_| ended())?,
-            () = self.env.sleep_until(deadline) => Err(timed_out(&self.address, PeerFailed::Unanswered)),
+            () = self.env.sleep_until(deadline) => Err(timed_out(&self.address, PeerRequestError::Unanswered)),
         }
     }
 }
 
-fn timed_out(address: &Address, failed: fn(String) -> PeerFailed) -> PeerFailed {
+fn timed_out(address: &Address, failed: fn(String) -> PeerRequestError) -> PeerRequestError {
     failed(format!("{address}: request timed out"))
 }
 
@@ -261,7 +265,7 @@ pub fn encode<Q: Request>(version: i16, request: &Q) -> Result<Bytes, String> {
     request.encode(&mut body, known).map_err(|error| format!("API {} version {known}: {error}", Q::KEY))?;
     match (schema::request(Q::KEY, known), schema::request(Q::KEY, version)) {
         (Some(from), Some(to)) if known != version => {
-            bridge::reshape(from, to, &body).map_err(|malformed| malformed.to_string())
+            bridge::convert_body(from, to, &body).map_err(|malformed| malformed.to_string())
         }
         _ => Ok(body.freeze()),
     }
@@ -270,11 +274,11 @@ pub fn encode<Q: Request>(version: i16, request: &Q) -> Result<Bytes, String> {
 /// Validates and decodes the response body for a `Q` of `version`. The error is a sentence for the log.
 pub fn decode<Q: Request>(version: i16, body: Bytes) -> Result<Q::Response, String> {
     let shape = schema::response(Q::KEY, version).ok_or("unknown API version")?;
-    guard::walk_answer(shape, &body).map_err(|malformed| malformed.to_string())?;
+    guard::walk_response(shape, &body).map_err(|malformed| malformed.to_string())?;
     let known = bridge::via(Q::KEY, version);
     let mut body = match schema::response(Q::KEY, known) {
         Some(older) if known != version => {
-            bridge::reshape(shape, older, &body).map_err(|malformed| malformed.to_string())?
+            bridge::convert_body(shape, older, &body).map_err(|malformed| malformed.to_string())?
         }
         _ => body,
     };
@@ -282,7 +286,7 @@ pub fn decode<Q: Request>(version: i16, body: Bytes) -> Result<Q::Response, Stri
 }
 
 /// The fraction of a SASL session's lifetime after which its connection is replaced by a new one.
-const SESSION_SHARE: f64 = 0.85;
+const SESSION_RENEW_FRACTION: f64 = 0.85;
 
 /// The task that owns a connection.
 struct PeerConnection {
@@ -300,7 +304,7 @@ struct InFlight {
     api_key: i16,
     version: i16,
     deadline: Instant,
-    response: oneshot::Sender<Result<Bytes, PeerFailed>>,
+    response: oneshot::Sender<Result<Bytes, PeerRequestError>>,
 }
 
 impl PeerConnection {
@@ -310,15 +314,16 @@ impl PeerConnection {
             match self.connect(first.deadline).await {
                 Ok((stream, session)) => {
                     let mut in_flight = VecDeque::new();
-                    let retires = session
-                        .and_then(|session| self.connector.env.now().checked_add(session.mul_f64(SESSION_SHARE)));
+                    let retires = session.and_then(|session| {
+                        self.connector.env.now().checked_add(session.mul_f64(SESSION_RENEW_FRACTION))
+                    });
                     let ended = self.serve(stream, retires, first, &mut in_flight).await;
                     let Some(why) = ended else { return };
                     tracing::debug!(peer = %self.address, why, "node disconnected");
                     for call in in_flight {
                         // The caller may have given up.
                         let why = format!("{}: {why}", self.address);
-                        let _ = call.response.send(Err(PeerFailed::Unanswered(why)));
+                        let _ = call.response.send(Err(PeerRequestError::Unanswered(why)));
                     }
                 }
                 Err(why) => self.fail_all(first, &why),
@@ -349,7 +354,7 @@ impl PeerConnection {
         while let Some(call) = next {
             let why = format!("{}: {why}", self.address);
             // The caller may have given up.
-            let _ = call.response.send(Err(PeerFailed::NotSent(why)));
+            let _ = call.response.send(Err(PeerRequestError::NotSent(why)));
             next = self.queue.try_recv().ok();
         }
     }
@@ -405,14 +410,14 @@ impl PeerConnection {
     }
 
     fn send(&mut self, call: QueuedRequest, outgoing: &mut BytesMut, in_flight: &mut VecDeque<InFlight>) {
-        let QueuedRequest { api_key, version, body, deadline, response, is_posted } = call;
-        if deadline <= self.connector.env.now() || (response.is_closed() && !is_posted) {
-            let _ = response.send(Err(timed_out(&self.address, PeerFailed::NotSent)));
+        let QueuedRequest { api_key, version, body, deadline, response, is_one_way } = call;
+        if deadline <= self.connector.env.now() || (response.is_closed() && !is_one_way) {
+            let _ = response.send(Err(timed_out(&self.address, PeerRequestError::NotSent)));
             return;
         }
         self.next_id = self.next_id.wrapping_add(1);
         let correlation_id = self.next_id;
-        let head = RequestHead { api_key, version, correlation_id, client_id: self.client_id.clone() };
+        let head = WireRequestHeader { api_key, version, correlation_id, client_id: self.client_id.clone() };
         let start = outgoing.len();
         outgoing.put_i32(0);
         header::put_request(outgoing, &head);
@@ -420,7 +425,7 @@ impl PeerConnection {
         let Ok(size) = i32::try_from(outgoing.len() - start - SIZE_BYTES) else {
             outgoing.truncate(start);
             let why = format!("{}: a request of {} bytes is too large", self.address, body.len());
-            let _ = response.send(Err(PeerFailed::NotSent(why)));
+            let _ = response.send(Err(PeerRequestError::NotSent(why)));
             return;
         };
         outgoing[start..start + SIZE_BYTES].copy_from_slice(&size.to_be_bytes());
@@ -436,7 +441,7 @@ async fn write(writer: &mut WriteHalf<Box<dyn Duplex>>, outgoing: &mut BytesMut)
     writer.write_buf(outgoing).await.map(|_| false)
 }
 
-fn invalid_response(FrameRefused { size }: FrameRefused) -> String {
+fn invalid_response(InvalidFrameSize { size }: InvalidFrameSize) -> String {
     match &size.to_be_bytes() {
         b"HTTP" => HTTP_PORT.to_owned(),
         _ => format!("response size {size} is invalid or too large"),
@@ -484,7 +489,7 @@ mod tests {
     }
 
     impl Node {
-        async fn start(response: fn(&RequestHead, &Bytes) -> Option<Bytes>) -> Node {
+        async fn start(response: fn(&WireRequestHeader, &Bytes) -> Option<Bytes>) -> Node {
             let network = MemoryNetwork::new();
             let env = Env::simulated(1, 0, network.host("server"));
             let listener = env.net().bind("", 1).await.unwrap();
@@ -511,7 +516,7 @@ mod tests {
         }
     }
 
-    async fn serve(mut stream: Box<dyn Duplex>, response: fn(&RequestHead, &Bytes) -> Option<Bytes>) {
+    async fn serve(mut stream: Box<dyn Duplex>, response: fn(&WireRequestHeader, &Bytes) -> Option<Bytes>) {
         let mut incoming = FrameBuffer::new();
         while stream.read_buf(&mut incoming.room(1000)).await.is_ok_and(|count| count > 0) {
             while let Some(frame) = incoming.take(1 << 20).unwrap() {
@@ -526,11 +531,11 @@ mod tests {
         }
     }
 
-    fn may_take_effect(failed: &PeerFailed) -> bool {
-        matches!(failed, PeerFailed::Unanswered(_))
+    fn may_take_effect(failed: &PeerRequestError) -> bool {
+        matches!(failed, PeerRequestError::Unanswered(_))
     }
 
-    async fn raw(peer: &Peer, body: &'static [u8]) -> Result<Bytes, PeerFailed> {
+    async fn raw(peer: &Peer, body: &'static [u8]) -> Result<Bytes, PeerRequestError> {
         peer.call_raw(PRIVATE_API, 0, Bytes::from_static(body), DEADLINE).await
     }
 

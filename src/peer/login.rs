@@ -11,7 +11,7 @@ use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use kafka_protocol::protocol::{Request, StrBytes};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::{LoginSigner, decode, encode, invalid_response, kerberos, tokens};
+use super::{SaslMessageSigner, decode, encode, invalid_response, kerberos, tokens};
 use ottla_base::env::{Duplex, Env};
 use ottla_security::bearer;
 use ottla_security::kerberos::{GSSAPI, KerberosClient, KerberosLogin};
@@ -19,7 +19,7 @@ use ottla_security::listeners::{Credentials, Login};
 use ottla_security::sasl::SaslMechanism;
 use ottla_security::scram::ScramClient;
 use ottla_wire::frame::FrameBuffer;
-use ottla_wire::header::{self, RequestHead};
+use ottla_wire::header::{self, WireRequestHeader};
 
 const HANDSHAKE_VERSION: i16 = 1;
 /// Version 2 adds nothing, and older Kafka-compatible services lack it.
@@ -36,24 +36,24 @@ pub async fn log_in(env: &Env, stream: &mut dyn Duplex, credentials: &Credential
         Credentials::Missing(why) => return Err(refused(why)),
         Credentials::Token(source) => {
             let token = Box::pin(tokens::token(env, source)).await.map_err(refused)?;
-            connection.shake_hands(SaslMechanism::OAuthBearer.name()).await?;
+            connection.handshake(SaslMechanism::OAuthBearer.name()).await?;
             // A rejection arrives as a message, which must be acknowledged before the error follows.
             let refusal = connection.token(bearer::message(&token, &source.extensions)).await?;
             if !refusal.is_empty() {
                 tokens::refused(env, source);
-                connection.token(bearer::ACKNOWLEDGED.to_vec()).await?;
+                connection.token(bearer::ERROR_ACK.to_vec()).await?;
                 return Err(refused("the token was rejected"));
             }
         }
         Credentials::Password(Login { mechanism: SaslMechanism::Scram(mechanism), user, password }) => {
-            connection.shake_hands(mechanism.name()).await?;
+            connection.handshake(mechanism.name()).await?;
             let mut client = ScramClient::new(*mechanism, user, password.clone(), env.random_text());
             let challenge = connection.token(client.first()).await?;
             let proof = connection.token(client.last(&challenge).map_err(refused)?).await?;
             client.verify(&proof).map_err(refused)?;
         }
         Credentials::Password(Login { mechanism, user, password }) => {
-            connection.shake_hands(mechanism.name()).await?;
+            connection.handshake(mechanism.name()).await?;
             connection.token([b"\0", user.as_bytes(), b"\0", &password.0].concat()).await?;
         }
     }
@@ -61,32 +61,32 @@ pub async fn log_in(env: &Env, stream: &mut dyn Duplex, credentials: &Credential
 }
 
 /// Authenticates with a single message, which `signer` creates for `host`.
-pub async fn log_in_signed(
+pub async fn authenticate_signed(
     stream: &mut dyn Duplex,
-    signer: &dyn LoginSigner,
+    signer: &dyn SaslMessageSigner,
     host: &str,
 ) -> io::Result<Option<Duration>> {
     let mut connection = LoginConnection { stream, correlation_id: 0, session_ms: 0 };
     let mechanism = signer.mechanism();
     let message = signer.message(host).await.map_err(refused)?;
-    connection.shake_hands(mechanism).await?;
+    connection.handshake(mechanism).await?;
     let response = connection.token(message).await?;
     if mechanism == SaslMechanism::OAuthBearer.name() && !response.is_empty() {
-        connection.token(bearer::ACKNOWLEDGED.to_vec()).await?;
+        connection.token(bearer::ERROR_ACK.to_vec()).await?;
         return Err(refused("the token was rejected"));
     }
     Ok(connection.session())
 }
 
 /// Authenticates with a Kerberos ticket for the broker at `host`.
-pub async fn log_in_with_kerberos(
+pub async fn authenticate_kerberos(
     env: &Env,
     stream: &mut dyn Duplex,
     client: &Arc<KerberosClient>,
     host: &str,
 ) -> io::Result<Option<Duration>> {
     let mut connection = LoginConnection { stream, correlation_id: 0, session_ms: 0 };
-    connection.shake_hands(GSSAPI).await?;
+    connection.handshake(GSSAPI).await?;
     let ticket = Box::pin(kerberos::service_ticket(env, client, host)).await.map_err(refused)?;
     let login = KerberosLogin::new(&ticket, env.wall_ms()).map_err(refused)?;
     let offer = connection.token(login.first_token.clone()).await;
@@ -113,7 +113,7 @@ impl LoginConnection<'_> {
         u64::try_from(self.session_ms).ok().filter(|millis| *millis > 0).map(Duration::from_millis)
     }
 
-    async fn shake_hands(&mut self, mechanism: &'static str) -> io::Result<()> {
+    async fn handshake(&mut self, mechanism: &'static str) -> io::Result<()> {
         let request = SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str(mechanism));
         let response = self.call(HANDSHAKE_VERSION, &request).await?;
         if response.error_code != 0 {
@@ -140,7 +140,7 @@ impl LoginConnection<'_> {
     async fn call<Q: Request>(&mut self, version: i16, request: &Q) -> io::Result<Q::Response> {
         let malformed = |why: String| io::Error::new(io::ErrorKind::InvalidData, format!("SASL login failed: {why}"));
         self.correlation_id += 1;
-        let head = RequestHead {
+        let head = WireRequestHeader {
             api_key: Q::KEY,
             version,
             correlation_id: self.correlation_id,

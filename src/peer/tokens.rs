@@ -11,14 +11,14 @@ use serde_json::Value;
 use super::web::{self, WebRequest};
 use ottla_base::env::Env;
 use ottla_security::identity_provider::{
-    ClientProof, HeldToken, TOKEN_URL, TokenEndpoint, TokenOrigin, TokenSource, form_encoded,
+    CachedToken, OAuthClientAuth, TOKEN_URL, TokenEndpoint, TokenOrigin, TokenSource, form_encoded,
 };
 use ottla_security::{Secret, bearer};
 
 /// The minimum time for which a token is cached, regardless of its expiry and of whether authentication succeeds.
-const KEPT_MS_MIN: i64 = 1000;
+const CACHE_TTL_MIN_MS: i64 = 1000;
 /// How long a token without an expiry time is cached.
-const LIFE_MS_UNKNOWN: i64 = 60_000;
+const DEFAULT_LIFETIME_MS: i64 = 60_000;
 
 /// Returns a token to authenticate with now. The error is a sentence for the operator.
 pub async fn token(env: &Env, source: &Arc<TokenSource>) -> Result<String, String> {
@@ -45,10 +45,10 @@ pub async fn token(env: &Env, source: &Arc<TokenSource>) -> Result<String, Strin
 
 /// Schedules an early renewal of a token that a broker rejected, because the provider may have withdrawn its key.
 pub fn refused(env: &Env, source: &TokenSource) {
-    let soon = env.wall_ms() + KEPT_MS_MIN;
+    let soon = env.wall_ms() + CACHE_TTL_MIN_MS;
     source.held.rcu(|held| {
         held.as_ref().map(|held| {
-            Arc::new(HeldToken {
+            Arc::new(CachedToken {
                 token: held.token.clone(),
                 renew_ms: held.renew_ms.min(soon),
                 expires_ms: held.expires_ms,
@@ -71,23 +71,24 @@ async fn renew(env: Env, source: Arc<TokenSource>) -> Result<(), String> {
         Err(why) => {
             let why = format!("{TOKEN_URL}={}: {why}", endpoint.url);
             tracing::warn!("cannot refresh the OAuth token: {why}");
-            env.sleep(std::time::Duration::from_millis(KEPT_MS_MIN as u64)).await;
+            env.sleep(std::time::Duration::from_millis(CACHE_TTL_MIN_MS as u64)).await;
             return Err(why);
         }
     };
     let now_ms = env.wall_ms();
-    let life_ms = bearer::expiry_ms(&token).map_or(LIFE_MS_UNKNOWN, |end| end.saturating_sub(now_ms)).max(KEPT_MS_MIN);
+    let life_ms =
+        bearer::expiry_ms(&token).map_or(DEFAULT_LIFETIME_MS, |end| end.saturating_sub(now_ms)).max(CACHE_TTL_MIN_MS);
     let renew_ms = now_ms.saturating_add((life_ms as f64 * source.window) as i64);
     let expires_ms = now_ms.saturating_add(life_ms);
-    source.held.store(Some(Arc::new(HeldToken { token: Secret(token.into_bytes()), renew_ms, expires_ms })));
+    source.held.store(Some(Arc::new(CachedToken { token: Secret(token.into_bytes()), renew_ms, expires_ms })));
     Ok(())
 }
 
 async fn fetch(env: &Env, endpoint: &TokenEndpoint) -> Result<String, String> {
     const ASSERTION: &str = "&client_assertion_type=urn%3Aietf%3Aparams%3Aoauth%3Aclient-assertion-type%3Ajwt-bearer";
     let (form, authorization) = match &endpoint.proof {
-        ClientProof::Basic(header) => (endpoint.form.clone(), Some(header)),
-        ClientProof::AssertionFile(path) => {
+        OAuthClientAuth::Basic(header) => (endpoint.form.clone(), Some(header)),
+        OAuthClientAuth::AssertionFile(path) => {
             let assertion = read(env, path).await.map_err(|why| format!("sasl.oauthbearer.assertion.file: {why}"))?;
             (format!("{}{ASSERTION}&client_assertion={}", endpoint.form, form_encoded(&assertion)), None)
         }

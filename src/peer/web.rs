@@ -51,7 +51,7 @@ pub struct WebRequest<'a> {
 #[derive(Debug)]
 pub struct WebFailure {
     why: String,
-    may_pass: bool,
+    is_retriable: bool,
 }
 
 impl Display for WebFailure {
@@ -60,12 +60,12 @@ impl Display for WebFailure {
     }
 }
 
-fn passing(why: impl Display) -> WebFailure {
-    WebFailure { why: why.to_string(), may_pass: true }
+fn transient_failure(why: impl Display) -> WebFailure {
+    WebFailure { why: why.to_string(), is_retriable: true }
 }
 
-fn lasting(why: impl Display) -> WebFailure {
-    WebFailure { why: why.to_string(), may_pass: false }
+fn permanent_failure(why: impl Display) -> WebFailure {
+    WebFailure { why: why.to_string(), is_retriable: false }
 }
 
 /// Sends a request and returns the response body. Transient failures are retried as `access` specifies.
@@ -74,9 +74,9 @@ pub async fn send(env: &Env, access: &WebAccess, request: &WebRequest<'_>) -> Re
     let mut pause = access.backoff;
     let exchange = Exchange { env, access, request, method: None, form_type: FORM_TYPE, bytes_max: BYTES_MAX };
     loop {
-        match Box::pin(exchange.follow()).await.and_then(judged) {
+        match Box::pin(exchange.follow()).await.and_then(success_body) {
             Ok(body) => return Ok(body),
-            Err(failure) if !failure.may_pass || env.now() >= deadline => return Err(failure.why),
+            Err(failure) if !failure.is_retriable || env.now() >= deadline => return Err(failure.why),
             Err(_) => env.sleep_until(deadline.min(env.now() + pause)).await,
         }
         pause *= 2;
@@ -111,7 +111,7 @@ pub async fn send_direct(
     bytes_max: usize,
 ) -> Result<(u16, Bytes), WebFailure> {
     let exchange = Exchange { env, access, request, method: Some(method), form_type: "application/json", bytes_max };
-    let response = Box::pin(exchange.in_time(&WebTarget::of(request.url)?, None)).await?;
+    let response = Box::pin(exchange.send_with_timeout(&WebTarget::of(request.url)?, None)).await?;
     Ok((response.status().as_u16(), response.into_body()))
 }
 
@@ -139,7 +139,7 @@ impl Exchange<'_> {
         Box::pin(async move {
             let mut target = WebTarget::of(self.request.url)?;
             for _ in 0..=REDIRECTS_MAX {
-                let response = self.by_any_way(&target).await?;
+                let response = self.send_with_fallback(&target).await?;
                 let location = response.headers().get(header::LOCATION).and_then(|location| location.to_str().ok());
                 let Some(location) = location.filter(|_| response.status().is_redirection()) else {
                     return Ok(response);
@@ -148,45 +148,49 @@ impl Exchange<'_> {
                 let is_private =
                     self.request.authorization.is_some() || self.request.form.is_some() || self.method.is_some();
                 if (target.is_encrypted && !next.is_encrypted) || (is_private && next.host != target.host) {
-                    return Err(lasting(format!("insecure redirect to {} was not followed", next.uri)));
+                    return Err(permanent_failure(format!("insecure redirect to {} was not followed", next.uri)));
                 }
                 target = next;
             }
-            Err(lasting("too many redirects"))
+            Err(permanent_failure("too many redirects"))
         })
     }
 
-    async fn by_any_way(&self, target: &WebTarget) -> Result<Response<Bytes>, WebFailure> {
+    async fn send_with_fallback(&self, target: &WebTarget) -> Result<Response<Bytes>, WebFailure> {
         let Some(proxy) = self.access.java.proxy_for(target.scheme(), &target.host) else {
-            return self.in_time(target, None).await;
+            return self.send_with_timeout(target, None).await;
         };
-        let response = self.in_time(target, Some(&proxy)).await;
+        let response = self.send_with_timeout(target, Some(&proxy)).await;
         let is_good = |response: &Response<Bytes>| response.status().is_success() || response.status().is_redirection();
         if proxy.is_optional
             && !response.as_ref().is_ok_and(is_good)
-            && let Ok(direct) = self.in_time(target, None).await
+            && let Ok(direct) = self.send_with_timeout(target, None).await
         {
             return Ok(direct);
         }
         response.map_err(|failure| WebFailure { why: format!("proxy error: {}", failure.why), ..failure })
     }
 
-    async fn in_time(&self, target: &WebTarget, proxy: Option<&Proxy>) -> Result<Response<Bytes>, WebFailure> {
+    async fn send_with_timeout(
+        &self,
+        target: &WebTarget,
+        proxy: Option<&Proxy>,
+    ) -> Result<Response<Bytes>, WebFailure> {
         let response = self.env.timeout(self.access.timeout, self.once(target, proxy)).await;
-        response.unwrap_or_else(|| Err(passing("request timed out")))
+        response.unwrap_or_else(|| Err(transient_failure("request timed out")))
     }
 
     async fn once(&self, target: &WebTarget, proxy: Option<&Proxy>) -> Result<Response<Bytes>, WebFailure> {
         let path = target.uri.path_and_query().map_or("/", |path| path.as_str());
         let mut request = Request::builder().uri(path);
         let mut stream = match proxy {
-            None => self.env.net().connect(&target.host, target.port).await.map_err(passing)?,
+            None => self.env.net().connect(&target.host, target.port).await.map_err(transient_failure)?,
             Some(proxy) => {
-                let (stream, to_proxy) = self.to_proxy(proxy).await?;
+                let (stream, connect_to_proxy) = self.connect_to_proxy(proxy).await?;
                 if target.is_encrypted {
-                    self.tunnel(stream, to_proxy, target).await?
+                    self.tunnel(stream, connect_to_proxy, target).await?
                 } else {
-                    request = to_proxy.uri(format!("http://{}{path}", target.authority));
+                    request = connect_to_proxy.uri(format!("http://{}{path}", target.authority));
                     stream
                 }
             }
@@ -206,8 +210,8 @@ impl Exchange<'_> {
             self.send_request(stream, request, self.request.form.unwrap_or_default()).await?.into_parts();
         let body =
             Limited::new(body, self.bytes_max).collect().await.map_err(|why| match why.is::<LengthLimitError>() {
-                true => passing(format!("the response exceeds the limit of {} bytes", self.bytes_max)),
-                false => passing(why),
+                true => transient_failure(format!("the response exceeds the limit of {} bytes", self.bytes_max)),
+                false => transient_failure(why),
             })?;
         Ok(Response::from_parts(head, body.to_bytes()))
     }
@@ -216,16 +220,16 @@ impl Exchange<'_> {
         let target = WebTarget::of(self.request.url)?;
         if let Some(proxy) = self.access.java.proxy_for("https", &target.host).filter(|_| target.is_encrypted) {
             let tunnel = async {
-                let (stream, to_proxy) = self.to_proxy(&proxy).await?;
-                self.tunnel(stream, to_proxy, &target).await
+                let (stream, connect_to_proxy) = self.connect_to_proxy(&proxy).await?;
+                self.tunnel(stream, connect_to_proxy, &target).await
             };
             match tunnel.await {
                 Ok(stream) => return self.secured(&target, stream).await,
                 Err(_) if proxy.is_optional => {}
-                Err(failure) => return Err(passing(format!("proxy error: {}", failure.why))),
+                Err(failure) => return Err(transient_failure(format!("proxy error: {}", failure.why))),
             }
         }
-        self.secured(&target, self.env.net().connect(&target.host, target.port).await.map_err(passing)?).await
+        self.secured(&target, self.env.net().connect(&target.host, target.port).await.map_err(transient_failure)?).await
     }
 
     /// Wraps the stream in TLS if the URL requires it.
@@ -233,19 +237,20 @@ impl Exchange<'_> {
         if !target.is_encrypted {
             return Ok(stream);
         }
-        let of_system = || TlsClient::of_the_system().map(Arc::new).map_err(lasting);
+        let of_system = || TlsClient::of_the_system().map(Arc::new).map_err(permanent_failure);
         let tls = self.access.tls.clone().map_or_else(of_system, Ok)?;
-        let failed =
-            |why: io::Error| if why.kind() == io::ErrorKind::InvalidData { lasting(why) } else { passing(why) };
+        let failed = |why: io::Error| {
+            if why.kind() == io::ErrorKind::InvalidData { permanent_failure(why) } else { transient_failure(why) }
+        };
         tls.connect(&target.host, stream).await.map_err(failed)
     }
 
     /// A connection to the proxy, and the beginning of a request to it.
-    async fn to_proxy(&self, proxy: &Proxy) -> Result<(Box<dyn Duplex>, Builder), WebFailure> {
+    async fn connect_to_proxy(&self, proxy: &Proxy) -> Result<(Box<dyn Duplex>, Builder), WebFailure> {
         let (user, address) =
             proxy.address.rsplit_once('@').map_or((None, &*proxy.address), |(user, rest)| (Some(user), rest));
         let address: Authority =
-            address.parse().map_err(|_| lasting("invalid address: expected [http://]host:port"))?;
+            address.parse().map_err(|_| permanent_failure("invalid address: expected [http://]host:port"))?;
         let stream = self.env.net().connect(address.host().trim_matches(['[', ']']), address.port_u16().unwrap_or(80));
         let mut request = Request::builder();
         if let Some(user) = user {
@@ -254,7 +259,7 @@ impl Exchange<'_> {
                 format!("Basic {}", BASE64.encode(Vec::from_iter(percent_decode_str(user)))),
             );
         }
-        Ok((stream.await.map_err(passing)?, request))
+        Ok((stream.await.map_err(transient_failure)?, request))
     }
 
     async fn tunnel(
@@ -270,8 +275,9 @@ impl Exchange<'_> {
         if !response.status().is_success() {
             return Err(refusal(response.status(), ""));
         }
-        let tunnel = hyper::upgrade::on(response).await.map_err(passing)?;
-        let parts = tunnel.downcast::<TokioIo<Box<dyn Duplex>>>().map_err(|_| lasting("cannot open a tunnel"))?;
+        let tunnel = hyper::upgrade::on(response).await.map_err(transient_failure)?;
+        let parts =
+            tunnel.downcast::<TokioIo<Box<dyn Duplex>>>().map_err(|_| permanent_failure("cannot open a tunnel"))?;
         Ok(parts.io.into_inner())
     }
 
@@ -282,18 +288,18 @@ impl Exchange<'_> {
         body: &str,
     ) -> Result<Response<Incoming>, WebFailure> {
         let request = request.header(header::USER_AGENT, USER_AGENT).body(Full::new(Bytes::from(body.to_owned())));
-        let request = request.map_err(lasting)?;
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(passing)?;
+        let request = request.map_err(permanent_failure)?;
+        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(transient_failure)?;
         self.env.spawn(async move {
             // Any error is reported through the response.
             let _ = connection.with_upgrades().await;
         });
-        sender.send_request(request).await.map_err(passing)
+        sender.send_request(request).await.map_err(transient_failure)
     }
 }
 
 /// Returns the body of a successful response, or otherwise an error.
-fn judged(response: Response<Bytes>) -> Result<Bytes, WebFailure> {
+fn success_body(response: Response<Bytes>) -> Result<Bytes, WebFailure> {
     if response.status().is_success() {
         return Ok(response.into_body());
     }
@@ -305,9 +311,9 @@ fn judged(response: Response<Bytes>) -> Result<Bytes, WebFailure> {
 }
 
 fn refusal(status: StatusCode, reason: &str) -> WebFailure {
-    let may_pass =
+    let is_retriable =
         status.is_server_error() || [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS].contains(&status);
-    WebFailure { why: format!("HTTP {status}{reason}"), may_pass }
+    WebFailure { why: format!("HTTP {status}{reason}"), is_retriable }
 }
 
 /// A parsed URL.
@@ -322,13 +328,13 @@ struct WebTarget {
 
 impl WebTarget {
     fn of(url: &str) -> Result<WebTarget, WebFailure> {
-        let uri: Uri = url.parse().map_err(lasting)?;
+        let uri: Uri = url.parse().map_err(permanent_failure)?;
         let is_encrypted = match uri.scheme_str().map(str::to_lowercase).as_deref() {
             Some("https") => true,
             Some("http") => false,
-            _ => return Err(lasting("the URL must start with https:// or http://")),
+            _ => return Err(permanent_failure("the URL must start with https:// or http://")),
         };
-        let written = uri.host().ok_or_else(|| lasting("the URL has no host"))?;
+        let written = uri.host().ok_or_else(|| permanent_failure("the URL has no host"))?;
         let authority = uri.port_u16().map_or_else(|| written.to_owned(), |port| format!("{written}:{port}"));
         let host = written.trim_matches(['[', ']']).to_owned();
         let port = uri.port_u16().unwrap_or(if is_encrypted { 443 } else { 80 });

@@ -85,7 +85,7 @@ pub fn joined(first: u32, second: u32, second_bytes: usize) -> u32 {
 }
 
 /// Extends the checksum `sum` over a batch whose own CRC is known to be valid, without reading its records.
-pub fn continued_over_batch(sum: u32, batch: &[u8]) -> u32 {
+pub fn extend_over_batch(sum: u32, batch: &[u8]) -> u32 {
     match batch.split_at_checked(layout::ATTRIBUTES) {
         Some((head, covered)) => {
             let crc = [head[layout::CRC], head[layout::CRC + 1], head[layout::CRC + 2], head[layout::CRC + 3]];
@@ -121,7 +121,7 @@ mod tests {
         let mut builder = BatchBuilder::new(0);
         builder.push(5, None, Some(&[7; 3000]), &[]);
         let batch = builder.build();
-        assert_eq!(continued_over_batch(77, &batch), crc32c::crc32c_append(77, &batch));
-        assert_eq!(continued_over_batch(77, b"short"), crc32c::crc32c_append(77, b"short"));
+        assert_eq!(extend_over_batch(77, &batch), crc32c::crc32c_append(77, &batch));
+        assert_eq!(extend_over_batch(77, b"short"), crc32c::crc32c_append(77, b"short"));
     }
 }

@@ -68,13 +68,13 @@ pub fn clean(
     let kept = match kind {
         BatchKind::AbortedData => None,
         BatchKind::SpentMarker if expired => None,
-        _ => Some(survivors(&header, batch, &mut outlives)?),
+        _ => Some(retained_records(&header, batch, &mut outlives)?),
     };
     let Some(kept) = kept.filter(|kept| kept.count > 0) else {
         return Ok(match (keep_empty, header.records_count) {
             (false, _) => Cleaned::Removed,
             (true, 0) => Cleaned::Unchanged,
-            (true, _) => Cleaned::Rewritten(emptied(&header)),
+            (true, _) => Cleaned::Rewritten(empty_batch(&header)),
         });
     };
     let stamps = header.delete_horizon_ms().is_none() && (kept.tombstones || kind == BatchKind::SpentMarker);
@@ -94,13 +94,13 @@ pub(super) fn without(
     batch: &Bytes,
     is_erased: &mut dyn FnMut(&[u8], Offset) -> bool,
 ) -> Result<Option<Bytes>, BatchError> {
-    let kept = survivors(header, batch, &mut |record| match record.key {
+    let kept = retained_records(header, batch, &mut |record| match record.key {
         RecordKey::Held(key) => !is_erased(key, record.offset),
         RecordKey::Null | RecordKey::TooLong => true,
     })?;
     match kept.count {
         count if count == header.records_count => Ok(None),
-        0 => Ok(Some(emptied(header))),
+        0 => Ok(Some(empty_batch(header))),
         _ => rewritten(header, batch, &kept, header.delete_horizon_ms()).map(Some),
     }
 }
@@ -115,21 +115,27 @@ pub fn visit_keys(batch: &Bytes, visit: &mut dyn FnMut(&[u8], Offset)) -> Result
 }
 
 /// The retained records of a batch, as one bit per record, in order.
-struct Survivors {
+struct RetainedRecordSet {
     stays: Vec<u64>,
     count: i32,
     tombstones: bool,
     /// The first and the largest timestamp of the retained records.
     first_ms: i64,
-    largest_ms: i64,
+    max_timestamp_ms: i64,
 }
 
-fn survivors(
+fn retained_records(
     header: &BatchHeader,
     batch: &Bytes,
     chosen: &mut dyn FnMut(&KeyedRecord<'_>) -> bool,
-) -> Result<Survivors, BatchError> {
-    let mut kept = Survivors { stays: Vec::new(), count: 0, tombstones: false, first_ms: -1, largest_ms: NO_TIMESTAMP };
+) -> Result<RetainedRecordSet, BatchError> {
+    let mut kept = RetainedRecordSet {
+        stays: Vec::new(),
+        count: 0,
+        tombstones: false,
+        first_ms: -1,
+        max_timestamp_ms: NO_TIMESTAMP,
+    };
     let mut index = 0;
     stream::visit_keyed(batch, &mut |record| {
         let stays = chosen(&record);
@@ -142,7 +148,7 @@ fn survivors(
                 kept.first_ms = timestamp_ms;
             }
             kept.count += 1;
-            kept.largest_ms = kept.largest_ms.max(timestamp_ms);
+            kept.max_timestamp_ms = kept.max_timestamp_ms.max(timestamp_ms);
             kept.tombstones |= record.value_is_null && !header.is_control();
         }
     })?;
@@ -152,7 +158,7 @@ fn survivors(
 fn rewritten(
     header: &BatchHeader,
     batch: &Bytes,
-    kept: &Survivors,
+    kept: &RetainedRecordSet,
     delete_horizon_ms: Option<WallMillis>,
 ) -> Result<Bytes, BatchError> {
     let base_timestamp = delete_horizon_ms.unwrap_or(kept.first_ms);
@@ -168,7 +174,7 @@ fn rewritten(
     let header = BatchHeader {
         attributes: (header.attributes & !attributes::DELETE_HORIZON) | bit,
         base_timestamp,
-        max_timestamp: kept.largest_ms,
+        max_timestamp: kept.max_timestamp_ms,
         records_count: kept.count,
         ..*header
     };
@@ -176,7 +182,7 @@ fn rewritten(
 }
 
 /// Builds the header-only batch that remains when all records are removed (`DefaultRecordBatch.writeEmptyHeader`).
-fn emptied(header: &BatchHeader) -> Bytes {
+fn empty_batch(header: &BatchHeader) -> Bytes {
     let kept = attributes::LOG_APPEND_TIME | attributes::TRANSACTIONAL | attributes::CONTROL;
     let attributes = header.attributes & kept;
     BatchHeader { attributes, base_timestamp: NO_TIMESTAMP, records_count: 0, ..*header }.seal(&[])

@@ -18,7 +18,7 @@ use zstd::zstd_safe::DCtx;
 
 use super::batch_error::BatchError;
 use super::constants::HEADER_BYTES;
-use super::long_snappy::LongSnappy;
+use super::long_snappy::SnappyStreamReader;
 
 /// The maximum decoded bytes of one batch that are held in memory at once. A larger batch is only ever read as a
 /// stream.
@@ -62,7 +62,7 @@ pub fn decompress(codec: Codec, data: &[u8], limit_bytes: usize) -> Result<Bytes
     let mut decoded = Vec::new();
     with_reader(codec, data, |reader| {
         let one_too_many = (limit_bytes as u64).saturating_add(1);
-        reader.take(one_too_many).read_to_end(&mut decoded).map_err(broken)?;
+        reader.take(one_too_many).read_to_end(&mut decoded).map_err(corrupt_error)?;
         Ok(())
     })?;
     if decoded.len() > limit_bytes {
@@ -77,12 +77,12 @@ pub fn compress(codec: Codec, level: Option<i32>, data: &[u8]) -> Result<Bytes, 
     let encoded = match codec {
         // Knowing the size, zstd takes no more memory than the data needs.
         Codec::Zstd => zstd::bulk::compress(data, level.unwrap_or(zstd::DEFAULT_COMPRESSION_LEVEL)),
-        _ => Packer::new(codec, level).and_then(|mut packer| {
-            packer.write(data)?;
-            packer.finish()
+        _ => CodecEncoder::new(codec, level).and_then(|mut codec_encoder| {
+            codec_encoder.write(data)?;
+            codec_encoder.finish()
         }),
     };
-    encoded.map(Bytes::from).map_err(broken)
+    encoded.map(Bytes::from).map_err(corrupt_error)
 }
 
 /// Encodes a block of records that arrives in pieces, without holding more of it than [`PENDING_BYTES_MAX`].
@@ -93,7 +93,7 @@ pub(super) struct Encoder {
     bytes_max: usize,
     pending: Vec<u8>,
     /// `None` while all input is still in `pending`.
-    packer: Option<Packer>,
+    codec_encoder: Option<CodecEncoder>,
 }
 
 const PENDING_BYTES_MAX: usize = 1024 * 1024;
@@ -102,7 +102,7 @@ impl Encoder {
     pub fn new(codec: Codec, level: Option<i32>, bytes_max: usize) -> Encoder {
         // A batch's length field is an i32, and includes most of the header.
         let bytes_max = bytes_max.min(i32::MAX as usize - HEADER_BYTES);
-        Encoder { codec, level, bytes_max, pending: Vec::new(), packer: None }
+        Encoder { codec, level, bytes_max, pending: Vec::new(), codec_encoder: None }
     }
 
     pub fn write(&mut self, data: &[u8]) -> Result<(), BatchError> {
@@ -110,18 +110,20 @@ impl Encoder {
         if self.pending.len() < PENDING_BYTES_MAX {
             return Ok(());
         }
-        let packer = match &mut self.packer {
-            Some(packer) => packer,
-            none => none.insert(Packer::new(self.codec, self.level).map_err(broken)?),
+        let codec_encoder = match &mut self.codec_encoder {
+            Some(codec_encoder) => codec_encoder,
+            none => none.insert(CodecEncoder::new(self.codec, self.level).map_err(corrupt_error)?),
         };
-        let packed_bytes = packer.write(&self.pending).map_err(broken)?;
+        let packed_bytes = codec_encoder.write(&self.pending).map_err(corrupt_error)?;
         self.pending.clear();
         if packed_bytes > self.bytes_max { Err(BatchError::TooLarge) } else { Ok(()) }
     }
 
     pub fn finish(self) -> Result<Bytes, BatchError> {
-        let encoded = match self.packer {
-            Some(mut packer) => packer.write(&self.pending).and_then(|_| packer.finish()).map_err(broken)?.into(),
+        let encoded = match self.codec_encoder {
+            Some(mut codec_encoder) => {
+                codec_encoder.write(&self.pending).and_then(|_| codec_encoder.finish()).map_err(corrupt_error)?.into()
+            }
             None if self.codec == Codec::None => self.pending.into(),
             None => compress(self.codec, self.level, &self.pending)?,
         };
@@ -130,7 +132,7 @@ impl Encoder {
 }
 
 /// The encoder of one codec, with what it has written so far.
-enum Packer {
+enum CodecEncoder {
     None(Vec<u8>),
     Gzip(flate2::write::GzEncoder<Vec<u8>>),
     Xerial(Vec<u8>),
@@ -139,17 +141,17 @@ enum Packer {
     Zstd(zstd::stream::write::Encoder<'static, Vec<u8>>),
 }
 
-impl Packer {
-    fn new(codec: Codec, level: Option<i32>) -> io::Result<Packer> {
+impl CodecEncoder {
+    fn new(codec: Codec, level: Option<i32>) -> io::Result<CodecEncoder> {
         Ok(match (codec, level) {
-            (Codec::None, _) => Packer::None(Vec::new()),
-            (Codec::Gzip, _) => Packer::Gzip(gzip(level)),
-            (Codec::Snappy, _) => Packer::Xerial(XERIAL_HEADER.to_vec()),
-            (Codec::Lz4, None | Some(LZ4_LEVEL_DEFAULT)) => Packer::Lz4(lz4()),
-            (Codec::Lz4, Some(level)) => Packer::Lz4High(lz4_high(level)?),
+            (Codec::None, _) => CodecEncoder::None(Vec::new()),
+            (Codec::Gzip, _) => CodecEncoder::Gzip(gzip(level)),
+            (Codec::Snappy, _) => CodecEncoder::Xerial(XERIAL_HEADER.to_vec()),
+            (Codec::Lz4, None | Some(LZ4_LEVEL_DEFAULT)) => CodecEncoder::Lz4(lz4()),
+            (Codec::Lz4, Some(level)) => CodecEncoder::Lz4High(lz4_high(level)?),
             (Codec::Zstd, _) => {
                 let level = level.unwrap_or(zstd::DEFAULT_COMPRESSION_LEVEL);
-                Packer::Zstd(zstd::stream::write::Encoder::new(Vec::new(), level)?)
+                CodecEncoder::Zstd(zstd::stream::write::Encoder::new(Vec::new(), level)?)
             }
         })
     }
@@ -157,25 +159,25 @@ impl Packer {
     /// Returns the number of encoded bytes so far.
     fn write(&mut self, data: &[u8]) -> io::Result<usize> {
         match self {
-            Packer::None(out) => out.write_all(data).map(|()| out.len()),
-            Packer::Gzip(encoder) => encoder.write_all(data).map(|()| encoder.get_ref().len()),
-            Packer::Xerial(out) => xerial_blocks(data, out).map(|()| out.len()),
-            Packer::Lz4(encoder) => encoder.write_all(data).map(|()| encoder.get_ref().len()),
-            Packer::Lz4High(encoder) => encoder.write_all(data).map(|()| encoder.writer().len()),
-            Packer::Zstd(encoder) => encoder.write_all(data).map(|()| encoder.get_ref().len()),
+            CodecEncoder::None(out) => out.write_all(data).map(|()| out.len()),
+            CodecEncoder::Gzip(encoder) => encoder.write_all(data).map(|()| encoder.get_ref().len()),
+            CodecEncoder::Xerial(out) => xerial_blocks(data, out).map(|()| out.len()),
+            CodecEncoder::Lz4(encoder) => encoder.write_all(data).map(|()| encoder.get_ref().len()),
+            CodecEncoder::Lz4High(encoder) => encoder.write_all(data).map(|()| encoder.writer().len()),
+            CodecEncoder::Zstd(encoder) => encoder.write_all(data).map(|()| encoder.get_ref().len()),
         }
     }
 
     fn finish(self) -> io::Result<Vec<u8>> {
         match self {
-            Packer::None(out) | Packer::Xerial(out) => Ok(out),
-            Packer::Gzip(encoder) => encoder.finish(),
-            Packer::Lz4(encoder) => Ok(encoder.finish()?),
-            Packer::Lz4High(encoder) => {
+            CodecEncoder::None(out) | CodecEncoder::Xerial(out) => Ok(out),
+            CodecEncoder::Gzip(encoder) => encoder.finish(),
+            CodecEncoder::Lz4(encoder) => Ok(encoder.finish()?),
+            CodecEncoder::Lz4High(encoder) => {
                 let (encoded, finished) = encoder.finish();
                 finished.map(|()| encoded)
             }
-            Packer::Zstd(encoder) => encoder.finish(),
+            CodecEncoder::Zstd(encoder) => encoder.finish(),
         }
     }
 }
@@ -194,15 +196,15 @@ pub(super) fn with_reader<T>(
         Codec::Gzip => run(&mut GzipReader(flate2::bufread::GzDecoder::new(data))),
         Codec::Snappy => match long_snappy(data) {
             Some(mut reader) => run(&mut reader),
-            None => borrowed(&BLOCK, |block| run(&mut BlockReader::snappy(data, block))),
+            None => with_scratch(&BLOCK, |block| run(&mut BlockReader::snappy(data, block))),
         },
-        Codec::Lz4 => borrowed(&BLOCK, |block| {
-            let mut reader = BlockReader::lz4(data, block).map_err(broken)?;
+        Codec::Lz4 => with_scratch(&BLOCK, |block| {
+            let mut reader = BlockReader::lz4(data, block).map_err(corrupt_error)?;
             run(&mut reader)
         }),
         Codec::Zstd => {
             let Some(mut context) = ZSTD.take().or_else(DCtx::try_create) else {
-                return Err(broken("cannot allocate a zstd context"));
+                return Err(corrupt_error("cannot allocate a zstd context"));
             };
             let result = run(&mut zstd::stream::read::Decoder::with_context(data, &mut context));
             ZSTD.set(Some(context));
@@ -213,16 +215,16 @@ pub(super) fn with_reader<T>(
 
 /// Lends out a thread-local scratch buffer, so that the hot path does not allocate per batch. A buffer that has grown
 /// too large because of one large batch is not kept.
-pub(super) fn borrowed<T>(slot: &'static LocalKey<Cell<Vec<u8>>>, run: impl FnOnce(&mut Vec<u8>) -> T) -> T {
+pub(super) fn with_scratch<T>(slot: &'static LocalKey<Cell<Vec<u8>>>, run: impl FnOnce(&mut Vec<u8>) -> T) -> T {
     let mut buffer = slot.take();
     let result = run(&mut buffer);
-    if buffer.capacity() <= SCRATCH_KEPT_BYTES_MAX {
+    if buffer.capacity() <= SCRATCH_RETAINED_BYTES_MAX {
         slot.set(buffer);
     }
     result
 }
 
-const SCRATCH_KEPT_BYTES_MAX: usize = 1024 * 1024;
+const SCRATCH_RETAINED_BYTES_MAX: usize = 1024 * 1024;
 
 thread_local! {
     /// The block being read by a [`BlockReader`].
@@ -231,7 +233,7 @@ thread_local! {
     static ZSTD: Cell<Option<DCtx<'static>>> = const { Cell::new(None) };
 }
 
-fn broken(error: impl Display) -> BatchError {
+fn corrupt_error(error: impl Display) -> BatchError {
     BatchError::Compression(error.to_string())
 }
 
@@ -288,10 +290,10 @@ fn xerial_blocks(data: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
 }
 
 /// Returns a streaming reader if `data` is a single unframed snappy block that is too long to decode in memory.
-fn long_snappy(data: &[u8]) -> Option<LongSnappy<'_>> {
+fn long_snappy(data: &[u8]) -> Option<SnappyStreamReader<'_>> {
     let is_framed = data.starts_with(&XERIAL_HEADER[..XERIAL_MAGIC_BYTES]);
     let length = snap::raw::decompress_len(data).ok()?;
-    (!is_framed && length > DECODED_BYTES_MAX).then(|| LongSnappy::new(data, length))
+    (!is_framed && length > DECODED_BYTES_MAX).then(|| SnappyStreamReader::new(data, length))
 }
 
 /// The default LZ4 level of Kafka's clients and brokers. They use the fast compressor for this level, and the
@@ -362,7 +364,7 @@ impl<'a> BlockReader<'a> {
             Framing::Snappy => {
                 self.framing = Framing::Ended;
                 let data = mem::take(&mut self.rest);
-                self.unsnap(data).map(Some)
+                self.decompress_snappy(data).map(Some)
             }
             Framing::Xerial => {
                 // Streams may be concatenated, so a header can appear wherever a block can.
@@ -374,7 +376,7 @@ impl<'a> BlockReader<'a> {
                 }
                 let length = u32::from_be_bytes(array(&mut self.rest)?);
                 let data = take(&mut self.rest, length as usize)?;
-                self.unsnap(data).map(Some)
+                self.decompress_snappy(data).map(Some)
             }
             Framing::Lz4 { block_bytes_max, block_checksums, content_checksum } => {
                 let size = u32::from_le_bytes(array(&mut self.rest)?);
@@ -397,13 +399,13 @@ impl<'a> BlockReader<'a> {
                     self.block.extend_from_slice(data);
                     return Ok(Some(data.len()));
                 }
-                self.unlz4(data, block_bytes_max).map(Some)
+                self.decompress_lz4(data, block_bytes_max).map(Some)
             }
             Framing::Ended => Ok(None),
         }
     }
 
-    fn unsnap(&mut self, data: &[u8]) -> io::Result<usize> {
+    fn decompress_snappy(&mut self, data: &[u8]) -> io::Result<usize> {
         let length = snap::raw::decompress_len(data)?;
         if length > data.len().saturating_mul(SNAPPY_EXPANSION_MAX) || length > DECODED_BYTES_MAX {
             return Err(invalid("snappy block declares an invalid size"));
@@ -413,7 +415,7 @@ impl<'a> BlockReader<'a> {
     }
 
     /// Decodes an LZ4 block. LZ4 blocks do not store their decoded size, so the buffer grows until the block fits.
-    fn unlz4(&mut self, data: &[u8], block_bytes_max: usize) -> io::Result<usize> {
+    fn decompress_lz4(&mut self, data: &[u8], block_bytes_max: usize) -> io::Result<usize> {
         loop {
             let room = self.block.len().min(block_bytes_max);
             match lz4_flex::block::decompress_into(data, &mut self.block[..room]) {
@@ -615,7 +617,7 @@ mod tests {
         assert!(decompress(Codec::Lz4, &bad_header, 100).is_err());
         let no_content_checksum = [4, 0x22, 0x4d, 0x18, 0x64, 0x40, 0xa7, 3, 0, 0, 0x80, b'a', b'b', b'c', 0, 0, 0, 0];
         let refused = decompress(Codec::Lz4, &no_content_checksum, 100);
-        assert_eq!(refused, Err(broken(truncated())));
+        assert_eq!(refused, Err(corrupt_error(truncated())));
         assert_eq!(decoded(Codec::Lz4, &[&no_content_checksum[..], &[0; 4]].concat()), b"abc");
         // Claims 4 GiB in six bytes.
         assert!(decompress(Codec::Snappy, &[0xff, 0xff, 0xff, 0xff, 0x0f, 0], 100).is_err());
@@ -632,7 +634,7 @@ mod tests {
         // Behind the header of 7 bytes: the first block's size, the block, its checksum.
         let size = u32::from_le_bytes(frame[7..11].try_into().unwrap()) & !LZ4_STORED;
         frame[11 + size as usize] ^= 1;
-        assert_eq!(decompress(Codec::Lz4, &frame, 1 << 20), Err(broken("LZ4 block checksum mismatch")));
+        assert_eq!(decompress(Codec::Lz4, &frame, 1 << 20), Err(corrupt_error("LZ4 block checksum mismatch")));
     }
 
     #[test]
@@ -659,7 +661,7 @@ mod tests {
 
     fn read_as_long(block: &[u8]) -> Option<Vec<u8>> {
         let mut decoded = Vec::new();
-        LongSnappy::new(block, snap::raw::decompress_len(block).ok()?).read_to_end(&mut decoded).ok()?;
+        SnappyStreamReader::new(block, snap::raw::decompress_len(block).ok()?).read_to_end(&mut decoded).ok()?;
         Some(decoded)
     }
 

@@ -6,11 +6,11 @@ use bytes::Bytes;
 
 use crate::batch::{BatchBuilder, BatchHeader};
 use crate::record::Record;
-use crate::stream::{RecordChoice, visit_bounded};
-use crate::validate::ProduceRefused;
+use crate::stream::{BatchRecordSelection, visit_bounded};
+use crate::validate::ProduceRejected;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::WallMillis;
-use ottla_base::phrases::{printable, time_span};
+use ottla_base::phrases::{format_duration, printable};
 use ottla_base::timestamps::timestamp_text;
 
 /// The header with a record's due time, in decimal milliseconds since 1970. If it is repeated, the last one takes
@@ -37,16 +37,16 @@ pub fn due_ms(batch: &BatchHeader, record: &Record, delay_ms: i64) -> WallMillis
 }
 
 /// Rejects a well-formed batch with a record that has no valid due time, or that the target would reject.
-pub fn check_due(batch: &Bytes, rules: &DueRules) -> Result<(), ProduceRefused> {
+pub fn check_due(batch: &Bytes, rules: &DueRules) -> Result<(), ProduceRejected> {
     let header = BatchHeader::parse(batch)?;
-    let choice = RecordChoice { offsets: i64::MIN..=i64::MAX, record_bytes_max: rules.target_bytes_max };
+    let choice = BatchRecordSelection { offsets: i64::MIN..=i64::MAX, record_bytes_max: rules.target_bytes_max };
     let mut indexes = 0..;
     let fault = visit_bounded(batch, &choice, usize::MAX, |record| {
         let checked = record.map_err(|_| rules.too_large()).and_then(|record| rules.check(&header, &record));
         indexes.next().zip(checked.err()).map_or(ControlFlow::Continue(()), ControlFlow::Break)
     })?;
     fault.map_or(Ok(()), |(index, message)| {
-        Err(ProduceRefused { code: ErrorCode::InvalidRecord, records: vec![(index, Some(message.clone()))], message })
+        Err(ProduceRejected { code: ErrorCode::InvalidRecord, records: vec![(index, Some(message.clone()))], message })
     })
 }
 
@@ -76,7 +76,7 @@ impl DueRules {
         };
         if due_ms > latest_ms {
             let due = timestamp_text(due_ms);
-            let most = time_span(self.delay_ms_max);
+            let most = format_duration(self.delay_ms_max);
             return Err(format!(
                 "The record is due at {due}, but ottla.delay.max.ms allows a delay of at most {most}."
             ));

@@ -46,7 +46,7 @@ pub fn key_hash(salt: u128, key: &[u8]) -> u128 {
 }
 
 impl Erasure {
-    fn reaches(&self, header: &BatchHeader) -> bool {
+    fn applies_to(&self, header: &BatchHeader) -> bool {
         (header.leader_epoch, header.base_offset) < (self.epoch, self.end)
     }
 
@@ -79,7 +79,7 @@ impl Erasures {
 
     /// True if, judging by its header, this batch may contain an erased record.
     pub fn may_change(&self, batch: &[u8]) -> bool {
-        let is_reached = |header: BatchHeader| self.iter().any(|erasure| erasure.reaches(&header));
+        let is_reached = |header: BatchHeader| self.iter().any(|erasure| erasure.applies_to(&header));
         !self.is_empty() && BatchHeader::parse(batch).map_or(true, is_reached)
     }
 

@@ -43,7 +43,7 @@ pub enum GapFormat {
 }
 
 impl GapFormat {
-    /// Converts the batches of a consumer's response if they are the result of [`spanning`].
+    /// Converts the batches of a consumer's response if they are the result of [`gap_batch`].
     pub fn convert(self, batches: &mut Vec<Bytes>) {
         let [batch] = &batches[..] else { return };
         let Some(gap) = BatchHeader::parse(batch).ok().filter(|_| is_empty(batch)) else { return };
@@ -86,7 +86,7 @@ pub fn record_ranges(header: &BatchHeader, batch: &[u8]) -> Result<Vec<Range<Off
 }
 
 /// Builds an empty batch without a producer that spans from offset `from` to the end of the batch `last`.
-pub fn spanning(from: Offset, last: &BatchHeader) -> Bytes {
+pub fn gap_batch(from: Offset, last: &BatchHeader) -> Bytes {
     let header = BatchHeader {
         base_offset: from,
         attributes: 0,
@@ -146,7 +146,7 @@ mod tests {
     fn every_format_ends_where_the_gap_ends() {
         let last = BatchHeader::parse(&erased(7, "xxx", 1, Codec::None)).unwrap();
         let check = |format: GapFormat, from: Offset, record_offsets: &[Offset]| {
-            let mut batches = vec![spanning(from, &last)];
+            let mut batches = vec![gap_batch(from, &last)];
             format.convert(&mut batches);
             let header = BatchHeader::parse(&batches[0]).unwrap();
             assert_eq!(batches.len() as Offset, if header.base_offset < from { 10 - from } else { 1 });
@@ -173,7 +173,7 @@ mod tests {
     #[test]
     fn a_gap_too_long_for_one_batch_is_skipped_in_parts() {
         let last = BatchHeader::parse(&erased(1 << 40, "x", 1, Codec::None)).unwrap();
-        assert_eq!(BatchHeader::parse(&spanning(0, &last)).unwrap().last_offset(), GAP_OFFSETS_MAX);
+        assert_eq!(BatchHeader::parse(&gap_batch(0, &last)).unwrap().last_offset(), GAP_OFFSETS_MAX);
     }
 
     #[test]

@@ -12,7 +12,7 @@ const HISTORY_BYTES: usize = 8 << 20;
 const STEP_BYTES: usize = 64 << 10;
 
 /// Reads the decoded bytes of one block.
-pub(super) struct LongSnappy<'a> {
+pub(super) struct SnappyStreamReader<'a> {
     /// The elements that are not decoded yet.
     rest: &'a [u8],
     /// The part of a literal that is not copied yet.
@@ -24,12 +24,12 @@ pub(super) struct LongSnappy<'a> {
     at: usize,
 }
 
-impl<'a> LongSnappy<'a> {
+impl<'a> SnappyStreamReader<'a> {
     /// `block` begins with its decoded `length` as a varint.
-    pub fn new(block: &'a [u8], length: usize) -> LongSnappy<'a> {
+    pub fn new(block: &'a [u8], length: usize) -> SnappyStreamReader<'a> {
         let length_bytes = block.iter().take_while(|byte| **byte >= 0x80).count() + 1;
         let rest = block.get(length_bytes..).unwrap_or_default();
-        LongSnappy { rest, literal: &[], missing: length, decoded: Vec::new(), at: 0 }
+        SnappyStreamReader { rest, literal: &[], missing: length, decoded: Vec::new(), at: 0 }
     }
 
     /// Decodes more bytes once all decoded bytes have been read. Decodes nothing at the end of the block.
@@ -63,13 +63,13 @@ impl<'a> LongSnappy<'a> {
             (2, bits) => (bits + 1, Some(self.number(2)?)),
             (_, bits) => (bits + 1, Some(self.number(4)?)),
         };
-        self.missing = self.missing.checked_sub(length).ok_or_else(|| broken("exceeds its declared length"))?;
+        self.missing = self.missing.checked_sub(length).ok_or_else(|| corrupt_error("exceeds its declared length"))?;
         let Some(distance) = distance else {
             self.literal = self.take(length)?;
             return Ok(());
         };
         if !(1..=self.decoded.len().min(HISTORY_BYTES)).contains(&distance) {
-            return Err(broken("has an invalid back-reference"));
+            return Err(corrupt_error("has an invalid back-reference"));
         }
         // A copy may overlap what it writes.
         let from = self.decoded.len() - distance;
@@ -87,11 +87,11 @@ impl<'a> LongSnappy<'a> {
     }
 
     fn take(&mut self, bytes: usize) -> io::Result<&'a [u8]> {
-        self.rest.split_off(..bytes).ok_or_else(|| broken("is truncated"))
+        self.rest.split_off(..bytes).ok_or_else(|| corrupt_error("is truncated"))
     }
 }
 
-impl Read for LongSnappy<'_> {
+impl Read for SnappyStreamReader<'_> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         if self.at == self.decoded.len() {
             self.refill()?;
@@ -102,6 +102,6 @@ impl Read for LongSnappy<'_> {
     }
 }
 
-fn broken(what: &str) -> io::Error {
+fn corrupt_error(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("snappy block {what}"))
 }

@@ -67,7 +67,7 @@ pub fn check_entry(entry: &[u8]) -> bool {
         return false;
     }
     match entry[layout::MAGIC] as i8 {
-        0 | 1 => old_crc_matches(entry),
+        0 | 1 => legacy_crc_matches(entry),
         MAGIC => BatchHeader::parse(entry).is_ok() && crc_matches(entry),
         _ => false,
     }
@@ -75,11 +75,11 @@ pub fn check_entry(entry: &[u8]) -> bool {
 
 /// The size of a v0 message without key and value: CRC, magic, attributes and two lengths.
 const MESSAGE_BYTES_MIN: usize = 14;
-const CUT_SHORT: BatchError = BatchError::Record("legacy message is truncated");
+const TRUNCATED: BatchError = BatchError::Record("legacy message is truncated");
 const BAD_OFFSETS: BatchError = BatchError::Record("legacy message has invalid offsets");
 
 /// The message of one entry.
-struct OldMessage<'a> {
+struct LegacyMessage<'a> {
     offset: Offset,
     magic: i8,
     codec: Codec,
@@ -89,9 +89,9 @@ struct OldMessage<'a> {
     value: Option<&'a [u8]>,
 }
 
-impl<'a> OldMessage<'a> {
+impl<'a> LegacyMessage<'a> {
     /// Parses an entry returned by [`first_entry`], and checks its CRC.
-    fn read(entry: &'a [u8]) -> Result<OldMessage<'a>, BatchError> {
+    fn read(entry: &'a [u8]) -> Result<LegacyMessage<'a>, BatchError> {
         let mut rest = entry;
         let offset = i64::from_be_bytes(take(&mut rest)?);
         let _length_and_crc: [u8; 8] = take(&mut rest)?;
@@ -101,7 +101,7 @@ impl<'a> OldMessage<'a> {
         if !matches!(magic, 0 | 1) {
             return Err(BatchError::Magic(magic));
         }
-        if !old_crc_matches(entry) {
+        if !legacy_crc_matches(entry) {
             return Err(BatchError::Record("legacy message has an invalid CRC"));
         }
         let id = bits & attributes::CODEC;
@@ -113,7 +113,7 @@ impl<'a> OldMessage<'a> {
             return Err(BatchError::Record("legacy message has trailing bytes"));
         }
         let log_append_time = magic == 1 && bits & attributes::LOG_APPEND_TIME != 0;
-        Ok(OldMessage { offset, magic, codec, log_append_time, timestamp, key, value })
+        Ok(LegacyMessage { offset, magic, codec, log_append_time, timestamp, key, value })
     }
 
     /// The entries in the value of a compressed message.
@@ -136,13 +136,13 @@ fn first_entry(log: &[u8]) -> Result<Option<&[u8]>, BatchError> {
     }
 }
 
-fn old_crc_matches(entry: &[u8]) -> bool {
+fn legacy_crc_matches(entry: &[u8]) -> bool {
     let computed = crc_fast::crc32_iso_hdlc(&entry[layout::MAGIC..]);
     entry[LENGTH_OVERHEAD..layout::MAGIC] == computed.to_be_bytes()
 }
 
 fn convert(entry: &[u8], leader_epoch: LeaderEpoch) -> Result<Bytes, BatchError> {
-    let outer = OldMessage::read(entry)?;
+    let outer = LegacyMessage::read(entry)?;
     let decoded = if outer.codec == Codec::None { None } else { Some(outer.decompress()?) };
     let mut rest = decoded.as_deref().unwrap_or(entry);
     let mut body = Encoder::new(outer.codec, None, usize::MAX);
@@ -153,9 +153,9 @@ fn convert(entry: &[u8], leader_epoch: LeaderEpoch) -> Result<Bytes, BatchError>
     let mut max_timestamp = NO_TIMESTAMP;
     let mut records_count = 0;
     while !rest.is_empty() {
-        let inner = first_entry(rest)?.ok_or(CUT_SHORT)?;
+        let inner = first_entry(rest)?.ok_or(TRUNCATED)?;
         rest = &rest[inner.len()..];
-        let OldMessage { offset, magic, codec, timestamp, key, value, .. } = OldMessage::read(inner)?;
+        let LegacyMessage { offset, magic, codec, timestamp, key, value, .. } = LegacyMessage::read(inner)?;
         if magic != outer.magic || codec != Codec::None {
             return Err(BatchError::Record("inner message is compressed or has a different magic than its wrapper"));
         }
@@ -197,7 +197,7 @@ fn delta(base: Offset, offset: Offset) -> Option<i32> {
 }
 
 fn take<const N: usize>(rest: &mut &[u8]) -> Result<[u8; N], BatchError> {
-    let (head, tail) = rest.split_first_chunk::<N>().ok_or(CUT_SHORT)?;
+    let (head, tail) = rest.split_first_chunk::<N>().ok_or(TRUNCATED)?;
     *rest = tail;
     Ok(*head)
 }
@@ -205,7 +205,7 @@ fn take<const N: usize>(rest: &mut &[u8]) -> Result<[u8; N], BatchError> {
 /// Reads a key or a value. As in Kafka, every negative length means null.
 fn field<'a>(rest: &mut &'a [u8]) -> Result<Option<&'a [u8]>, BatchError> {
     let Ok(length) = usize::try_from(i32::from_be_bytes(take(rest)?)) else { return Ok(None) };
-    let (head, tail) = rest.split_at_checked(length).ok_or(CUT_SHORT)?;
+    let (head, tail) = rest.split_at_checked(length).ok_or(TRUNCATED)?;
     *rest = tail;
     Ok(Some(head))
 }

@@ -72,8 +72,8 @@ pub fn records(batch: &Bytes) -> Result<Vec<Record>, BatchError> {
 pub fn find_timestamp(batch: &[u8], target_ms: i64, from: Offset) -> Result<Option<(Offset, i64)>, BatchError> {
     let header = header_v2(batch)?;
     let mut found = None;
-    scan(&header, batch, usize::MAX, |glance| {
-        let (offset, timestamp) = glance.place(&header);
+    scan(&header, batch, usize::MAX, |scan_record| {
+        let (offset, timestamp) = scan_record.place(&header);
         if offset < from || timestamp < target_ms {
             return ControlFlow::Continue(());
         }
@@ -88,8 +88,8 @@ pub fn find_timestamp(batch: &[u8], target_ms: i64, from: Offset) -> Result<Opti
 pub fn max_timestamp_record(batch: &[u8], from: Offset) -> Result<Option<(Offset, i64)>, BatchError> {
     let header = header_v2(batch)?;
     let mut largest: Option<(Offset, i64)> = None;
-    scan(&header, batch, usize::MAX, |glance| {
-        let (offset, timestamp) = glance.place(&header);
+    scan(&header, batch, usize::MAX, |scan_record| {
+        let (offset, timestamp) = scan_record.place(&header);
         if offset >= from && largest.is_none_or(|(_, so_far)| timestamp > so_far) {
             largest = Some((offset, timestamp));
         }
@@ -100,23 +100,23 @@ pub fn max_timestamp_record(batch: &[u8], from: Offset) -> Result<Option<(Offset
 
 /// Checks that every record parses, and that the offsets increase and lie within the batch's range. Returns the offset
 /// delta of the first record that is out of order.
-pub fn find_disorder(batch: &[u8]) -> Result<Option<i32>, BatchError> {
+pub fn find_out_of_order(batch: &[u8]) -> Result<Option<i32>, BatchError> {
     let header = header_v2(batch)?;
     let mut before = -1;
     let mut found = None;
-    scan(&header, batch, usize::MAX, |glance| {
-        if glance.offset_delta <= before || glance.offset_delta > header.last_offset_delta {
-            found = Some(glance.offset_delta);
+    scan(&header, batch, usize::MAX, |scan_record| {
+        if scan_record.offset_delta <= before || scan_record.offset_delta > header.last_offset_delta {
+            found = Some(scan_record.offset_delta);
             return ControlFlow::Break(());
         }
-        before = glance.offset_delta;
+        before = scan_record.offset_delta;
         ControlFlow::Continue(())
     })?;
     Ok(found)
 }
 
 /// Writes the fields that precede a record's key. `rest_bytes` is the size of the record from its key onwards.
-pub(super) fn put_front(out: &mut BytesMut, timestamp_delta: i64, offset_delta: i64, rest_bytes: usize) {
+pub(super) fn put_record_prefix(out: &mut BytesMut, timestamp_delta: i64, offset_delta: i64, rest_bytes: usize) {
     let front_bytes = 1 + varlong_bytes(timestamp_delta) + varlong_bytes(offset_delta);
     put_varlong(out, (front_bytes + rest_bytes) as i64);
     out.put_u8(0);
@@ -126,7 +126,7 @@ pub(super) fn put_front(out: &mut BytesMut, timestamp_delta: i64, offset_delta: 
 
 /// The fields that a scan reads from a record, without reading its key, value and headers.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Glance {
+pub(super) struct ScannedRecordFields {
     pub offset_delta: i32,
     pub timestamp_delta: i64,
     pub key_is_null: bool,
@@ -134,7 +134,7 @@ pub(super) struct Glance {
     pub record_bytes: usize,
 }
 
-impl Glance {
+impl ScannedRecordFields {
     fn place(&self, batch: &BatchHeader) -> (Offset, i64) {
         let offset = batch.base_offset.saturating_add(i64::from(self.offset_delta));
         (offset, batch.record_timestamp(self.timestamp_delta))
@@ -148,7 +148,7 @@ pub(super) fn scan(
     header: &BatchHeader,
     batch: &[u8],
     decoded_bytes_max: usize,
-    visit: impl FnMut(Glance) -> ControlFlow<()>,
+    visit: impl FnMut(ScannedRecordFields) -> ControlFlow<()>,
 ) -> Result<(), BatchError> {
     match header.codec()? {
         Codec::None => walk(Slice { bytes: body(header, batch)?, at: 0 }, header.records_count, visit),
@@ -164,7 +164,7 @@ pub(super) fn streamed<T>(
     run: impl FnOnce(Stream<'_>) -> Result<T, BatchError>,
 ) -> Result<T, BatchError> {
     compression::with_reader(header.codec()?, body(header, batch)?, |reader| {
-        compression::borrowed(&WINDOW, |window| {
+        compression::with_scratch(&WINDOW, |window| {
             window.resize(WINDOW_BYTES, 0);
             run(Stream { reader, window, at: 0, filled: 0, passed: 0, bytes_max: decoded_bytes_max as u64 })
         })
@@ -194,8 +194,8 @@ fn decoded(header: &BatchHeader, batch: &Bytes) -> Result<Bytes, BatchError> {
 
 /// Length, attributes, two deltas, two field lengths and the header count take a byte each.
 const RECORD_BYTES_MIN: usize = 7;
-const CUT_SHORT: BatchError = BatchError::Record("record data is truncated");
-const LEFT_OVER: BatchError = BatchError::Record("trailing bytes after the last record");
+const TRUNCATED: BatchError = BatchError::Record("record data is truncated");
+const TRAILING_BYTES: BatchError = BatchError::Record("trailing bytes after the last record");
 const BAD_VARINT: BatchError = BatchError::Record("varint is too long");
 const BAD_LENGTH: BatchError = BatchError::Record("negative length");
 const BAD_RECORD_LENGTH: BatchError = BatchError::Record("record length does not match its fields");
@@ -203,11 +203,11 @@ const BAD_RECORD_LENGTH: BatchError = BatchError::Record("record length does not
 fn walk(
     mut source: impl Source,
     count: i32,
-    mut visit: impl FnMut(Glance) -> ControlFlow<()>,
+    mut visit: impl FnMut(ScannedRecordFields) -> ControlFlow<()>,
 ) -> Result<(), BatchError> {
     for _ in 0..count {
-        let glance = glance(&mut source)?;
-        if visit(glance).is_break() {
+        let scan_record = scan_record(&mut source)?;
+        if visit(scan_record).is_break() {
             return Ok(());
         }
     }
@@ -215,25 +215,25 @@ fn walk(
 }
 
 #[inline(always)]
-fn glance(source: &mut impl Source) -> Result<Glance, BatchError> {
-    let front = front(source)?;
+fn scan_record(source: &mut impl Source) -> Result<ScannedRecordFields, BatchError> {
+    let prefix = prefix(source)?;
     let key_is_null = skip_field(source)?;
     skip_field(source)?;
     skip_headers(source)?;
-    front.close(source)?;
-    let Front { offset_delta, timestamp_delta, record_bytes, .. } = front;
-    Ok(Glance { offset_delta, timestamp_delta, key_is_null, record_bytes })
+    prefix.close(source)?;
+    let RecordPrefix { offset_delta, timestamp_delta, record_bytes, .. } = prefix;
+    Ok(ScannedRecordFields { offset_delta, timestamp_delta, key_is_null, record_bytes })
 }
 
 /// The fields that precede a record's key, and the position at which the record must end.
-pub(super) struct Front {
+pub(super) struct RecordPrefix {
     end: u64,
     pub record_bytes: usize,
     pub offset_delta: i32,
     pub timestamp_delta: i64,
 }
 
-impl Front {
+impl RecordPrefix {
     pub fn close(&self, source: &impl Source) -> Result<(), BatchError> {
         if source.position() == self.end { Ok(()) } else { Err(BAD_RECORD_LENGTH) }
     }
@@ -245,7 +245,7 @@ impl Front {
 
     /// Completes the record from `rest`, its bytes from the key onwards.
     pub fn with_rest(self, rest: &Bytes) -> Result<Record, BatchError> {
-        Slice { bytes: rest, at: 0 }.rest_of(&Front { end: rest.len() as u64, ..self }, rest)
+        Slice { bytes: rest, at: 0 }.rest_of(&RecordPrefix { end: rest.len() as u64, ..self }, rest)
     }
 }
 
@@ -258,13 +258,13 @@ pub(super) fn headers_in(rest: &[u8]) -> Result<usize, BatchError> {
 }
 
 #[inline(always)]
-pub(super) fn front(source: &mut impl Source) -> Result<Front, BatchError> {
+pub(super) fn prefix(source: &mut impl Source) -> Result<RecordPrefix, BatchError> {
     let record_bytes = length(source)?;
     let end = source.position() + record_bytes as u64;
     source.byte()?; // attributes: no bit has a meaning in v2
     let timestamp_delta = varlong(source)?;
     let offset_delta = varint(source)?;
-    Ok(Front { end, record_bytes, offset_delta, timestamp_delta })
+    Ok(RecordPrefix { end, record_bytes, offset_delta, timestamp_delta })
 }
 
 /// Skips a key or value; true if it is null.
@@ -344,7 +344,7 @@ pub(super) trait Source {
 
     /// Fails if bytes are left.
     fn end(&mut self) -> Result<(), BatchError> {
-        if self.is_spent()? { Ok(()) } else { Err(LEFT_OVER) }
+        if self.is_spent()? { Ok(()) } else { Err(TRAILING_BYTES) }
     }
 }
 
@@ -370,12 +370,12 @@ impl Slice<'_> {
 
     /// Reads the record at the current position; `body` holds the same bytes as the slice.
     fn record(&mut self, body: &Bytes) -> Result<Record, BatchError> {
-        let front = front(self)?;
-        self.rest_of(&front, body)
+        let prefix = prefix(self)?;
+        self.rest_of(&prefix, body)
     }
 
     /// Reads a record from its key on.
-    fn rest_of(&mut self, front: &Front, body: &Bytes) -> Result<Record, BatchError> {
+    fn rest_of(&mut self, prefix: &RecordPrefix, body: &Bytes) -> Result<Record, BatchError> {
         let key = self.field(body)?;
         let value = self.field(body)?;
         let mut headers = Vec::new();
@@ -383,8 +383,8 @@ impl Slice<'_> {
             let key = self.field(body)?.ok_or(BAD_LENGTH)?;
             headers.push(Header { key, value: self.field(body)? });
         }
-        front.close(self)?;
-        let Front { offset_delta, timestamp_delta, .. } = *front;
+        prefix.close(self)?;
+        let RecordPrefix { offset_delta, timestamp_delta, .. } = *prefix;
         Ok(Record { offset_delta, timestamp_delta, key, value, headers })
     }
 }
@@ -393,7 +393,7 @@ impl Source for Slice<'_> {
     #[inline]
     fn byte(&mut self) -> Result<u8, BatchError> {
         let Some(&byte) = self.bytes.get(self.at) else {
-            return Err(CUT_SHORT);
+            return Err(TRUNCATED);
         };
         self.at += 1;
         Ok(byte)
@@ -402,7 +402,7 @@ impl Source for Slice<'_> {
     #[inline]
     fn skip(&mut self, count: usize) -> Result<(), BatchError> {
         if count > self.bytes.len() - self.at {
-            return Err(CUT_SHORT);
+            return Err(TRUNCATED);
         }
         self.at += count;
         Ok(())
@@ -446,7 +446,7 @@ impl Stream<'_> {
     ) -> Result<(), BatchError> {
         while count > 0 {
             if self.at == self.filled && !self.refill()? {
-                return Err(CUT_SHORT);
+                return Err(TRUNCATED);
             }
             let piece = count.min(self.filled - self.at);
             take(&self.window[self.at..self.at + piece])?;
@@ -479,7 +479,7 @@ impl Source for Stream<'_> {
     #[inline]
     fn byte(&mut self) -> Result<u8, BatchError> {
         if self.at == self.filled && !self.refill()? {
-            return Err(CUT_SHORT);
+            return Err(TRUNCATED);
         }
         let byte = self.window[self.at];
         self.at += 1;
@@ -490,7 +490,7 @@ impl Source for Stream<'_> {
         while count > self.filled - self.at {
             count -= self.filled - self.at;
             if !self.refill()? {
-                return Err(CUT_SHORT);
+                return Err(TRUNCATED);
             }
         }
         self.at += count;
@@ -667,15 +667,15 @@ mod tests {
         let both = |error: BatchError| [Some(error.clone()), Some(error)];
         assert_eq!(verdicts(1, &null_record), [None, None]);
         assert_eq!(verdicts(2, &two), [None, None]);
-        assert_eq!(verdicts(1, &two), both(LEFT_OVER));
-        assert_eq!(verdicts(3, &two), both(CUT_SHORT));
-        assert_eq!(verdicts(-1, &two), both(LEFT_OVER));
+        assert_eq!(verdicts(1, &two), both(TRAILING_BYTES));
+        assert_eq!(verdicts(3, &two), both(TRUNCATED));
+        assert_eq!(verdicts(-1, &two), both(TRAILING_BYTES));
         assert_eq!(verdicts(1, &[14, 0, 0, 0, 1, 1, 0]), both(BAD_RECORD_LENGTH));
         assert_eq!(verdicts(1, &[11, 0, 0, 0, 1, 1, 0]), both(BAD_LENGTH));
         assert_eq!(verdicts(1, &[12, 0, 0, 0, 3, 1, 0]), both(BAD_LENGTH), "a key length of -2");
         assert_eq!(verdicts(1, &[12, 0, 0, 0, 1, 1, 1]), both(BAD_LENGTH), "a header count of -1");
         assert_eq!(verdicts(1, &[16, 0, 0, 0, 1, 1, 2, 1, 1]), both(BAD_LENGTH), "a null header key");
-        assert_eq!(verdicts(1, &[12, 0, 0, 0, 100, 1, 0]), both(CUT_SHORT), "a key past the end");
+        assert_eq!(verdicts(1, &[12, 0, 0, 0, 100, 1, 0]), both(TRUNCATED), "a key past the end");
     }
 
     fn field() -> impl Strategy<Value = Option<Vec<u8>>> {

@@ -24,7 +24,7 @@ const SPAN_MAX: Offset = 1 << 30;
 /// The largest base offset, which leaves enough offsets for all future appends.
 const BASE_OFFSET_MAX: Offset = Offset::MAX / 2;
 
-const KEPT_ATTRIBUTES: i16 = attributes::CODEC | attributes::LOG_APPEND_TIME | attributes::DELETE_HORIZON;
+const RETAINED_ATTRIBUTES: i16 = attributes::CODEC | attributes::LOG_APPEND_TIME | attributes::DELETE_HORIZON;
 
 /// One batch, as it is sent.
 #[derive(Clone, Debug)]
@@ -41,7 +41,7 @@ impl RestoredBatch {
         let header = BatchHeader {
             base_offset: !stored.base_offset,
             leader_epoch: -1,
-            attributes: stored.attributes & KEPT_ATTRIBUTES,
+            attributes: stored.attributes & RETAINED_ATTRIBUTES,
             last_offset_delta: stored.last_offset_delta.max(span - 1),
             producer_id: -1,
             producer_epoch: -1,
@@ -99,7 +99,7 @@ fn check_header(header: &BatchHeader, bytes: &[u8]) -> Result<(), BatchError> {
     {
         return Err(BatchError::Record("restored batch has invalid offsets"));
     }
-    if header.attributes & !KEPT_ATTRIBUTES != 0 || header.has_producer() {
+    if header.attributes & !RETAINED_ATTRIBUTES != 0 || header.has_producer() {
         return Err(BatchError::Record("a restored batch must not have a producer ID or be transactional"));
     }
     Ok(())

@@ -16,23 +16,23 @@ use ottla_base::ids::Offset;
 
 /// Which records of a batch are read.
 #[derive(Clone, Debug)]
-pub struct RecordChoice {
+pub struct BatchRecordSelection {
     pub offsets: RangeInclusive<Offset>,
     /// Larger records are skipped.
     pub record_bytes_max: usize,
 }
 
-impl RecordChoice {
+impl BatchRecordSelection {
     /// Every record at or after an offset.
-    pub fn since(offset: Offset) -> RecordChoice {
-        RecordChoice { offsets: offset..=Offset::MAX, record_bytes_max: usize::MAX }
+    pub fn since(offset: Offset) -> BatchRecordSelection {
+        BatchRecordSelection { offsets: offset..=Offset::MAX, record_bytes_max: usize::MAX }
     }
 }
 
 /// Calls `visit` for each selected record until it breaks, and returns the break value.
 pub fn visit_records<T>(
     batch: &[u8],
-    choice: &RecordChoice,
+    choice: &BatchRecordSelection,
     mut visit: impl FnMut(Record) -> ControlFlow<T>,
 ) -> Result<Option<T>, BatchError> {
     visit_bounded(batch, choice, usize::MAX, |record| record.map_or(ControlFlow::Continue(()), &mut visit))
@@ -42,27 +42,27 @@ pub fn visit_records<T>(
 /// `headers_max` headers, `visit` receives its offset as an error.
 pub fn visit_bounded<T>(
     batch: &[u8],
-    choice: &RecordChoice,
+    choice: &BatchRecordSelection,
     headers_max: usize,
     mut visit: impl FnMut(Result<Record, Offset>) -> ControlFlow<T>,
 ) -> Result<Option<T>, BatchError> {
     let header = record::header_v2(batch)?;
     record::streamed(&header, batch, usize::MAX, |mut source| {
         for _ in 0..header.records_count {
-            let front = record::front(&mut source)?;
-            let offset = header.base_offset.saturating_add(i64::from(front.offset_delta));
-            let rest_bytes = front.rest_bytes(&source)?;
+            let prefix = record::prefix(&mut source)?;
+            let offset = header.base_offset.saturating_add(i64::from(prefix.offset_delta));
+            let rest_bytes = prefix.rest_bytes(&source)?;
             if !choice.offsets.contains(&offset) {
                 source.skip(rest_bytes)?;
                 continue;
             }
-            let shown = if front.record_bytes > choice.record_bytes_max {
+            let shown = if prefix.record_bytes > choice.record_bytes_max {
                 source.skip(rest_bytes)?;
                 Err(offset)
             } else {
                 let mut rest = Vec::new();
                 hold(&mut source, rest_bytes, &mut rest)?;
-                if record::headers_in(&rest)? > headers_max { Err(offset) } else { Ok(front.with_rest(&rest.into())?) }
+                if record::headers_in(&rest)? > headers_max { Err(offset) } else { Ok(prefix.with_rest(&rest.into())?) }
             };
             if let ControlFlow::Break(outcome) = visit(shown) {
                 return Ok(Some(outcome));
@@ -95,7 +95,7 @@ pub(super) fn visit_keyed(batch: &[u8], visit: &mut dyn FnMut(KeyedRecord<'_>)) 
     record::streamed(&header, batch, usize::MAX, |mut source| {
         let mut held = Vec::new();
         for _ in 0..header.records_count {
-            let front = record::front(&mut source)?;
+            let prefix = record::prefix(&mut source)?;
             let key = match record::nullable_length(&mut source)? {
                 None => RecordKey::Null,
                 Some(bytes) if bytes > DECODED_BYTES_MAX => source.skip(bytes).map(|()| RecordKey::TooLong)?,
@@ -106,9 +106,9 @@ pub(super) fn visit_keyed(batch: &[u8], visit: &mut dyn FnMut(KeyedRecord<'_>)) 
             };
             let value_is_null = record::skip_field(&mut source)?;
             record::skip_headers(&mut source)?;
-            front.close(&source)?;
-            let offset = header.base_offset.saturating_add(i64::from(front.offset_delta));
-            let timestamp_ms = header.record_timestamp(front.timestamp_delta);
+            prefix.close(&source)?;
+            let offset = header.base_offset.saturating_add(i64::from(prefix.offset_delta));
+            let timestamp_ms = header.record_timestamp(prefix.timestamp_delta);
             visit(KeyedRecord { offset, timestamp_ms, key, value_is_null });
         }
         source.end()
@@ -133,15 +133,15 @@ pub(super) fn copy_records(
     record::streamed(header, batch, usize::MAX, |mut source| {
         let mut new_front = BytesMut::new();
         for _ in 0..header.records_count {
-            let front = record::front(&mut source)?;
-            let rest_bytes = front.rest_bytes(&source)?;
-            let Some(deltas) = place(RecordDeltas { offset: front.offset_delta, timestamp: front.timestamp_delta })
+            let prefix = record::prefix(&mut source)?;
+            let rest_bytes = prefix.rest_bytes(&source)?;
+            let Some(deltas) = place(RecordDeltas { offset: prefix.offset_delta, timestamp: prefix.timestamp_delta })
             else {
                 source.skip(rest_bytes)?;
                 continue;
             };
             new_front.clear();
-            record::put_front(&mut new_front, deltas.timestamp, i64::from(deltas.offset), rest_bytes);
+            record::put_record_prefix(&mut new_front, deltas.timestamp, i64::from(deltas.offset), rest_bytes);
             out.write(&new_front)?;
             source.pass(rest_bytes, |bytes| out.write(bytes))?;
         }
@@ -174,7 +174,7 @@ mod tests {
         let all = records(&plain).unwrap();
         for codec in Codec::ALL {
             let batch = rebuild(&plain, codec, None).unwrap();
-            let read = |choice: RecordChoice| {
+            let read = |choice: BatchRecordSelection| {
                 let mut found = Vec::new();
                 let visit = |record| {
                     found.push(record);
@@ -183,10 +183,14 @@ mod tests {
                 assert_eq!(visit_records(&batch, &choice, visit), Ok(None));
                 found
             };
-            assert!(read(RecordChoice::since(0)) == all, "{codec:?}");
-            assert_eq!(read(RecordChoice { offsets: 1..=3, record_bytes_max: 100 }), [all[1].clone(), all[3].clone()]);
-            let first =
-                visit_records(&batch, &RecordChoice::since(3), |record| ControlFlow::Break(record.offset_delta));
+            assert!(read(BatchRecordSelection::since(0)) == all, "{codec:?}");
+            assert_eq!(
+                read(BatchRecordSelection { offsets: 1..=3, record_bytes_max: 100 }),
+                [all[1].clone(), all[3].clone()]
+            );
+            let first = visit_records(&batch, &BatchRecordSelection::since(3), |record| {
+                ControlFlow::Break(record.offset_delta)
+            });
             assert_eq!(first, Ok(Some(3)));
         }
     }

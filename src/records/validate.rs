@@ -2,8 +2,8 @@
 //!
 //! Invariants: a batch that passes [`check_produced`] parses to its last byte, has as many records as its header
 //! declares, and is not a control batch. Trailing bytes that are less than a whole batch are ignored and never stored.
-//! Only [`conform`] changes a batch, and no state is kept: a rejected batch leaves no trace. The checks run in Kafka's
-//! order, because a batch may break several rules and tools show the first error.
+//! Only [`normalize_batch`] changes a batch, and no state is kept: a rejected batch leaves no trace. The checks run in
+//! Kafka's order, because a batch may break several rules and tools show the first error.
 
 use std::ops::ControlFlow;
 
@@ -12,12 +12,12 @@ use bytes::Bytes;
 use super::batch::{self, BatchError, BatchHeader, Timestamps, crc_matches};
 use super::compression::{Codec, Encoder};
 use super::constants::{LENGTH_OVERHEAD, MAGIC, NO_TIMESTAMP, layout};
-use super::record::{self, Glance};
+use super::record::{self, ScannedRecordFields};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{PartitionIndex, WallMillis};
 
 /// The minimum size of a magic 0 message after its size field (`LegacyRecord.RECORD_OVERHEAD_V0`).
-const OLD_MESSAGE_BYTES_MIN: usize = 14;
+const LEGACY_MESSAGE_BYTES_MIN: usize = 14;
 
 /// The topic settings that apply to a batch produced to one of its partitions, and the current time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -61,7 +61,7 @@ pub struct Checked {
     pub max_timestamp: i64,
     /// What [`batch::stamp`] must do so that the batch has `max_timestamp`.
     pub timestamps: Timestamps,
-    /// The codec to re-encode the batch with, if it cannot be stored as sent; [`conform`] does it.
+    /// The codec to re-encode the batch with, if it cannot be stored as sent; [`normalize_batch`] does it.
     pub rebuild: Option<Codec>,
 }
 
@@ -74,7 +74,7 @@ impl Checked {
 
 /// Why a batch was rejected, as reported in the Produce response.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ProduceRefused {
+pub struct ProduceRejected {
     pub code: ErrorCode,
     /// Kafka's error message for the client if individual records are invalid. Otherwise a reason to log, since clients
     /// have their own text for the error code.
@@ -87,31 +87,31 @@ pub struct ProduceRefused {
 /// The maximum number of record errors reported for one batch. Clients fail the batch's other records anyway.
 pub const RECORD_ERRORS_MAX: usize = 1000;
 
-impl ProduceRefused {
-    fn new(code: ErrorCode, message: impl Into<String>) -> ProduceRefused {
-        ProduceRefused { code, message: message.into(), records: Vec::new() }
+impl ProduceRejected {
+    fn new(code: ErrorCode, message: impl Into<String>) -> ProduceRejected {
+        ProduceRejected { code, message: message.into(), records: Vec::new() }
     }
 
-    fn invalid(message: impl Into<String>) -> ProduceRefused {
-        ProduceRefused::new(ErrorCode::InvalidRecord, message)
+    fn invalid(message: impl Into<String>) -> ProduceRejected {
+        ProduceRejected::new(ErrorCode::InvalidRecord, message)
     }
 }
 
-impl From<BatchError> for ProduceRefused {
-    fn from(error: BatchError) -> ProduceRefused {
-        ProduceRefused::new(error.code(), error.to_string())
+impl From<BatchError> for ProduceRejected {
+    fn from(error: BatchError) -> ProduceRejected {
+        ProduceRejected::new(error.code(), error.to_string())
     }
 }
 
 /// Checks the records of one partition in a Produce request. Compressed batches are decoded as a stream, as in Kafka,
 /// so that no consumer receives a batch that it cannot read.
-pub fn check_produced(batch: &[u8], rules: &ProduceRules<'_>) -> Result<Checked, ProduceRefused> {
-    let header = only_batch(batch)?;
+pub fn check_produced(batch: &[u8], rules: &ProduceRules<'_>) -> Result<Checked, ProduceRejected> {
+    let header = single_batch(batch)?;
     let batch = &batch[..header.size_bytes()];
-    check_place_and_bytes(&header, batch, rules)?;
+    check_offset_size_and_crc(&header, batch, rules)?;
     check_header(&header)?;
     let codec = header.codec()?;
-    let walk = walk_records(&header, batch, rules)?;
+    let walk = validate_records(&header, batch, rules)?;
     let target = rules.compression.map_or(codec, |wanted| wanted.codec);
     let rebuild = (target != codec || !walk.in_order).then_some(target);
     if rebuild.is_none() {
@@ -130,11 +130,11 @@ pub fn check_produced(batch: &[u8], rules: &ProduceRules<'_>) -> Result<Checked,
 
 /// Re-encodes a validated batch if its topic requires another codec or its offset deltas were not 0, 1, 2…; otherwise
 /// returns it unchanged, without any trailing bytes. The size limits apply to the result.
-pub fn conform(
+pub fn normalize_batch(
     mut batch: Bytes,
     checked: Checked,
     rules: &ProduceRules<'_>,
-) -> Result<(Bytes, Checked), ProduceRefused> {
+) -> Result<(Bytes, Checked), ProduceRejected> {
     batch.truncate(checked.header.size_bytes());
     let Some(codec) = checked.rebuild else {
         return Ok((batch, checked));
@@ -150,28 +150,28 @@ pub fn conform(
 
 /// Checks that there is exactly one batch, with magic 2, and returns its header. An incomplete batch after it is
 /// ignored.
-fn only_batch(records: &[u8]) -> Result<BatchHeader, ProduceRefused> {
+fn single_batch(records: &[u8]) -> Result<BatchHeader, ProduceRejected> {
     let batch = next_batch(records)?.ok_or_else(no_batch)?;
     if batch[layout::MAGIC] as i8 != MAGIC {
         let message = "Produce requests are only allowed to contain record batches with magic version 2";
-        return Err(ProduceRefused::invalid(message));
+        return Err(ProduceRejected::invalid(message));
     }
     if next_batch(&records[batch.len()..])?.is_some() {
         let message = "Produce requests are only allowed to contain exactly one record batch per partition";
-        return Err(ProduceRefused::invalid(message));
+        return Err(ProduceRejected::invalid(message));
     }
     Ok(BatchHeader::parse(batch)?)
 }
 
 /// Returns the first batch of any format, or the first legacy message; `None` if it is incomplete (Kafka's
 /// `ByteBufferLogInputStream`). The size and the magic byte have the same position in every format.
-fn next_batch(records: &[u8]) -> Result<Option<&[u8]>, ProduceRefused> {
-    let corrupt = |message: String| ProduceRefused::new(ErrorCode::CorruptMessage, message);
+fn next_batch(records: &[u8]) -> Result<Option<&[u8]>, ProduceRejected> {
+    let corrupt = |message: String| ProduceRejected::new(ErrorCode::CorruptMessage, message);
     let size = records.get(layout::BATCH_LENGTH..).and_then(<[u8]>::first_chunk);
     let (Some(size), Some(&magic)) = (size, records.get(layout::MAGIC)) else { return Ok(None) };
     let size = i32::from_be_bytes(*size);
-    let Some(bytes) = usize::try_from(size).ok().filter(|size| *size >= OLD_MESSAGE_BYTES_MIN) else {
-        let least = OLD_MESSAGE_BYTES_MIN;
+    let Some(bytes) = usize::try_from(size).ok().filter(|size| *size >= LEGACY_MESSAGE_BYTES_MIN) else {
+        let least = LEGACY_MESSAGE_BYTES_MIN;
         return Err(corrupt(format!("Record size {size} is less than the minimum record overhead ({least})")));
     };
     match magic as i8 {
@@ -180,48 +180,52 @@ fn next_batch(records: &[u8]) -> Result<Option<&[u8]>, ProduceRefused> {
     }
 }
 
-fn no_batch() -> ProduceRefused {
-    ProduceRefused::invalid("Produce requests must have at least one record batch per partition")
+fn no_batch() -> ProduceRejected {
+    ProduceRejected::invalid("Produce requests must have at least one record batch per partition")
 }
 
 /// Checks the base offset, the size and the CRC.
-fn check_place_and_bytes(header: &BatchHeader, batch: &[u8], rules: &ProduceRules<'_>) -> Result<(), ProduceRefused> {
+fn check_offset_size_and_crc(
+    header: &BatchHeader,
+    batch: &[u8],
+    rules: &ProduceRules<'_>,
+) -> Result<(), ProduceRejected> {
     if header.base_offset != 0 {
         let found = header.base_offset;
         let message = format!("The baseOffset of the record batch in the append should be 0, but it is {found}");
-        return Err(ProduceRefused::invalid(message));
+        return Err(ProduceRejected::invalid(message));
     }
     check_message_bytes(batch.len(), rules)?;
     if !crc_matches(batch) {
         let stored = header.crc;
         let message = format!("Record is corrupt (stored crc = {stored} does not match the record batch)");
-        return Err(ProduceRefused::new(ErrorCode::CorruptMessage, message));
+        return Err(ProduceRejected::new(ErrorCode::CorruptMessage, message));
     }
     Ok(())
 }
 
 /// Checks `max.message.bytes`, which applies to the batch as sent, and again after it is re-encoded.
-fn check_message_bytes(batch_bytes: usize, rules: &ProduceRules<'_>) -> Result<(), ProduceRefused> {
+fn check_message_bytes(batch_bytes: usize, rules: &ProduceRules<'_>) -> Result<(), ProduceRejected> {
     let most = rules.max_message_bytes;
     if exceeds(batch_bytes, most) {
         let message = format!(
             "The record batch size in the append is {batch_bytes} bytes \
              which exceeds the maximum configured value of {most}."
         );
-        return Err(ProduceRefused::new(ErrorCode::MessageTooLarge, message));
+        return Err(ProduceRejected::new(ErrorCode::MessageTooLarge, message));
     }
     Ok(())
 }
 
 /// Checks `segment.bytes`, which applies to the batch as stored.
-fn check_segment_bytes(batch_bytes: usize, rules: &ProduceRules<'_>) -> Result<(), ProduceRefused> {
+fn check_segment_bytes(batch_bytes: usize, rules: &ProduceRules<'_>) -> Result<(), ProduceRejected> {
     let most = rules.segment_bytes;
     if exceeds(batch_bytes, most) {
         let message = format!(
             "Message batch size is {batch_bytes} bytes in append, \
              which exceeds the maximum configured segment size of {most}."
         );
-        return Err(ProduceRefused::new(ErrorCode::RecordListTooLarge, message));
+        return Err(ProduceRejected::new(ErrorCode::RecordListTooLarge, message));
     }
     Ok(())
 }
@@ -232,40 +236,44 @@ fn exceeds(bytes: usize, most: i32) -> bool {
 
 /// Checks that the record count matches the offset range, that this is not a control batch, and that a batch with a
 /// producer ID has a sequence number.
-fn check_header(header: &BatchHeader) -> Result<(), ProduceRefused> {
+fn check_header(header: &BatchHeader) -> Result<(), ProduceRejected> {
     let count = header.records_count;
     let last = header.last_offset_delta;
     if last < 0 {
-        return Err(ProduceRefused::invalid(format!("Batch has an invalid offset range: [0, {last}]")));
+        return Err(ProduceRejected::invalid(format!("Batch has an invalid offset range: [0, {last}]")));
     }
     if count <= 0 {
-        return Err(ProduceRefused::invalid(format!("Invalid reported count for record batch: {count}")));
+        return Err(ProduceRejected::invalid(format!("Invalid reported count for record batch: {count}")));
     }
     if count - 1 != last {
         let message = format!("Inconsistent batch offset range [0, {last}] and count of records {count}");
-        return Err(ProduceRefused::invalid(message));
+        return Err(ProduceRejected::invalid(message));
     }
     if header.is_control() {
-        return Err(ProduceRefused::invalid("Clients are not allowed to write control records"));
+        return Err(ProduceRejected::invalid("Clients are not allowed to write control records"));
     }
     if header.has_producer() && header.base_sequence < 0 {
         let sequence = header.base_sequence;
         let producer_id = header.producer_id;
         let message = format!("Invalid sequence number {sequence} in record batch with producerId {producer_id}");
-        return Err(ProduceRefused::invalid(message));
+        return Err(ProduceRejected::invalid(message));
     }
     Ok(())
 }
 
 /// Checks keys, timestamps and offset deltas in one pass over all records.
-fn walk_records(header: &BatchHeader, batch: &[u8], rules: &ProduceRules<'_>) -> Result<RecordWalk, ProduceRefused> {
-    let mut walk = RecordWalk {
+fn validate_records(
+    header: &BatchHeader,
+    batch: &[u8],
+    rules: &ProduceRules<'_>,
+) -> Result<RecordValidationState, ProduceRejected> {
+    let mut walk = RecordValidationState {
         max_timestamp: NO_TIMESTAMP,
         in_order: true,
         next_index: 0,
         earliest: rules.now_ms.saturating_sub(rules.timestamp_before_max_ms),
         latest: rules.now_ms.saturating_add(rules.timestamp_after_max_ms),
-        faults_count: 0,
+        error_count: 0,
         faults: Vec::new(),
         code: ErrorCode::InvalidRecord,
     };
@@ -276,34 +284,34 @@ fn walk_records(header: &BatchHeader, batch: &[u8], rules: &ProduceRules<'_>) ->
             too_large = Some(glance.record_bytes);
             return ControlFlow::Break(());
         }
-        walk.see(header, glance, rules);
+        walk.check_record(header, glance, rules);
         ControlFlow::Continue(())
     })?;
     if let Some(bytes) = too_large {
         let most = rules.max_record_bytes;
         let message = format!("Invalid record size: {bytes} exceeds the configured maximum record size of {most}.");
-        return Err(ProduceRefused::invalid(message));
+        return Err(ProduceRejected::invalid(message));
     }
     walk.verdict()
 }
 
 /// What the walk over the records has found so far.
-struct RecordWalk {
+struct RecordValidationState {
     max_timestamp: i64,
     /// The offset deltas were 0, 1, 2… so far.
     in_order: bool,
     next_index: i32,
     earliest: i64,
     latest: i64,
-    faults_count: usize,
+    error_count: usize,
     faults: Vec<(i32, Option<String>)>,
     /// `InvalidTimestamp` (32) as soon as one record has an invalid timestamp.
     code: ErrorCode,
 }
 
-impl RecordWalk {
+impl RecordValidationState {
     #[inline(always)]
-    fn see(&mut self, header: &BatchHeader, glance: Glance, rules: &ProduceRules<'_>) {
+    fn check_record(&mut self, header: &BatchHeader, glance: ScannedRecordFields, rules: &ProduceRules<'_>) {
         let timestamp = header.record_timestamp(glance.timestamp_delta);
         if rules.compacted && glance.key_is_null {
             let (topic, partition) = rules.place;
@@ -337,15 +345,15 @@ impl RecordWalk {
         if code == ErrorCode::InvalidTimestamp {
             self.code = code;
         }
-        self.faults_count += 1;
+        self.error_count += 1;
         if self.faults.len() < RECORD_ERRORS_MAX {
             self.faults.push((self.next_index, Some(message())));
         }
     }
 
     /// Rejects the whole batch if any record is invalid.
-    fn verdict(self) -> Result<RecordWalk, ProduceRefused> {
-        if self.faults_count == 0 {
+    fn verdict(self) -> Result<RecordValidationState, ProduceRejected> {
+        if self.error_count == 0 {
             return Ok(self);
         }
         let message = if self.code == ErrorCode::InvalidTimestamp {
@@ -358,11 +366,11 @@ impl RecordWalk {
             format!(
                 "One or more records have been rejected due to {} record errors in total, and only showing the first \
                  three errors at most: [{}]",
-                self.faults_count,
+                self.error_count,
                 first.collect::<Vec<_>>().join(", ")
             )
         };
-        Err(ProduceRefused { code: self.code, message, records: self.faults })
+        Err(ProduceRejected { code: self.code, message, records: self.faults })
     }
 }
 
@@ -429,7 +437,7 @@ mod tests {
             assert_eq!(checked.header, BatchHeader::parse(&batch).unwrap());
             assert_eq!((checked.max_timestamp, checked.timestamps), (NOW + 2, Timestamps::Keep));
             assert_eq!(checked.rebuild, None);
-            assert_eq!(conform(batch.clone(), checked, &rules()), Ok((batch, checked)));
+            assert_eq!(normalize_batch(batch.clone(), checked, &rules()), Ok((batch, checked)));
         }
     }
 
@@ -452,7 +460,7 @@ mod tests {
         for behind in [&[0; 16][..], &batch[..batch.len() - 1]] {
             let sent = Bytes::from([&batch[..], behind].concat());
             let checked = check_produced(&sent, &rules()).unwrap();
-            assert_eq!(conform(sent, checked, &rules()).unwrap().0, batch);
+            assert_eq!(normalize_batch(sent, checked, &rules()).unwrap().0, batch);
         }
     }
 
@@ -573,7 +581,7 @@ mod tests {
         for codec in Codec::ALL {
             let checked = check_produced(&batch, &wants(codec)).unwrap();
             assert_eq!(checked.rebuild, (codec != Codec::None).then_some(codec));
-            let (stored, checked) = conform(batch.clone(), checked, &wants(codec)).unwrap();
+            let (stored, checked) = normalize_batch(batch.clone(), checked, &wants(codec)).unwrap();
             assert_eq!(checked.header.codec(), Ok(codec));
             assert_eq!(records(&stored), records(&batch));
             assert_eq!(check_produced(&stored, &wants(codec)).unwrap(), checked);
@@ -582,7 +590,7 @@ mod tests {
         let small = rebuild(&batch_at(&[NOW; 200]), Codec::Zstd, None).unwrap();
         let tight = ProduceRules { max_message_bytes: small.len() as i32, ..wants(Codec::None) };
         let checked = check_produced(&small, &tight).unwrap();
-        assert_eq!(conform(small, checked, &tight).unwrap_err().code, ErrorCode::MessageTooLarge);
+        assert_eq!(normalize_batch(small, checked, &tight).unwrap_err().code, ErrorCode::MessageTooLarge);
     }
 
     #[test]
@@ -591,7 +599,7 @@ mod tests {
         let batch = edited(&batch_at(&[NOW, NOW]), 64, &[8]);
         let checked = check_produced(&batch, &rules()).unwrap();
         assert_eq!(checked.rebuild, Some(Codec::None));
-        let (stored, checked) = conform(batch, checked, &rules()).unwrap();
+        let (stored, checked) = normalize_batch(batch, checked, &rules()).unwrap();
         let deltas: Vec<i32> = records(&stored).unwrap().iter().map(|record| record.offset_delta).collect();
         assert_eq!(deltas, [0, 1]);
         assert_eq!(check_produced(&stored, &rules()), Ok(checked));
@@ -609,7 +617,7 @@ mod tests {
             }
             if let Ok(checked) = check_produced(&batch, &rules()) {
                 prop_assert_eq!(records(&batch).unwrap().len(), checked.header.records_count as usize);
-                let (stored, checked) = conform(batch, checked, &rules()).unwrap();
+                let (stored, checked) = normalize_batch(batch, checked, &rules()).unwrap();
                 let stored = stamp(stored, 0, -1, checked.timestamps);
                 // With the append time gone, the records' own times reappear and may be anything.
                 if !checked.header.timestamp_type_is_append() {

@@ -159,7 +159,7 @@ impl SchemaMetadata {
     }
 
     /// True if both are equal except for [`VERSION_PROPERTY`]. Absent metadata is treated as empty.
-    pub(crate) fn are_alike_unpinned(one: Option<&SchemaMetadata>, other: Option<&SchemaMetadata>) -> bool {
+    pub(crate) fn eq_ignoring_version(one: Option<&SchemaMetadata>, other: Option<&SchemaMetadata>) -> bool {
         let empty = SchemaMetadata::default();
         let [one, other] = [one, other].map(|metadata| metadata.unwrap_or(&empty));
         let [mine, its] = [one, other].map(|of| of.properties.iter().filter(|(key, _)| *key != VERSION_PROPERTY));

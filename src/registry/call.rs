@@ -30,16 +30,16 @@ pub(crate) struct RegistryDecision<T> {
 
 impl RegistryCall {
     /// Denies the request unless the caller has the permission that its route requires.
-    pub(crate) fn demand(&self) -> Result<(), WebError> {
-        self.operation.map_or(Ok(()), |operation| self.permissions.demand(operation, &self.subject))
+    pub(crate) fn authorize(&self) -> Result<(), WebError> {
+        self.operation.map_or(Ok(()), |operation| self.permissions.authorize(operation, &self.subject))
     }
 
     /// The subject that this request targets, with aliases resolved. An alias grants the caller no additional
     /// permissions.
     pub(crate) fn target(&self, state: &RegistryState) -> Result<String, WebError> {
-        let target = state.aliased(&self.subject);
+        let target = state.resolve_alias(&self.subject);
         match self.operation.filter(|_| target != self.subject) {
-            Some(operation) => self.permissions.demand(operation, &target).map(|()| target),
+            Some(operation) => self.permissions.authorize(operation, &target).map(|()| target),
             None => Ok(target),
         }
     }

@@ -15,12 +15,12 @@ use crate::state::{RegistryEntrySize, RegistryState, Stored};
 use crate::subject::{self, GLOBAL_CONTEXT, RESERVED_NAME, context_of};
 use ottla_web::{Operation, WebError};
 
-type Decided = Result<RegistryDecision<Vec<u8>>, WebError>;
+type DecisionResult = Result<RegistryDecision<Vec<u8>>, WebError>;
 
 /// The field name of the compatibility level in a request and in a record, respectively.
 const LEVEL_NAMES: (&str, &str) = ("compatibility", "compatibilityLevel");
 
-pub(crate) fn delete_version(call: &RegistryCall, state: &RegistryState) -> Decided {
+pub(crate) fn delete_version(call: &RegistryCall, state: &RegistryState) -> DecisionResult {
     let subject = call.target(state)?;
     let version = call.version()?;
     let is_permanent = call.query.flag("permanent");
@@ -31,7 +31,7 @@ pub(crate) fn delete_version(call: &RegistryCall, state: &RegistryState) -> Deci
         return Err(errors::soft_deleted(40406, what));
     }
     check_writable(state, &subject)?;
-    check_unreferred(state, one, |referrer| is_permanent || !referrer.is_deleted)?;
+    check_unreferenced(state, one, |referrer| is_permanent || !referrer.is_deleted)?;
     let records = if !is_permanent {
         let deleted = RegistryValue::Schema(SchemaVersion { is_deleted: true, ..SchemaVersion::clone(one) });
         vec![RegistryKey::Schema(subject, one.version).with(&deleted)]
@@ -39,12 +39,12 @@ pub(crate) fn delete_version(call: &RegistryCall, state: &RegistryState) -> Deci
         return Err(errors::not_soft_deleted(40407, what));
     } else {
         let is_last = state.versions(&subject).nth(1).is_none();
-        [erasure(state, &[one]), if is_last { forgetting(state, &subject) } else { Vec::new() }].concat()
+        [erasure(state, &[one]), if is_last { settings_tombstones(state, &subject) } else { Vec::new() }].concat()
     };
     Ok(RegistryDecision { records, response: json(&one.version) })
 }
 
-pub(crate) fn delete_subject(call: &RegistryCall, state: &RegistryState) -> Decided {
+pub(crate) fn delete_subject(call: &RegistryCall, state: &RegistryState) -> DecisionResult {
     let subject = call.target(state)?;
     let is_permanent = call.query.flag("permanent");
     let highest = state.versions(&subject).next_back().ok_or_else(|| errors::subject_not_found(&subject))?.version;
@@ -54,7 +54,7 @@ pub(crate) fn delete_subject(call: &RegistryCall, state: &RegistryState) -> Deci
     }
     check_writable(state, &subject)?;
     for one in &due {
-        check_unreferred(state, one, |referrer| {
+        check_unreferenced(state, one, |referrer| {
             referrer.subject != one.subject && (is_permanent || !referrer.is_deleted)
         })?;
         if is_permanent && !one.is_deleted {
@@ -62,7 +62,7 @@ pub(crate) fn delete_subject(call: &RegistryCall, state: &RegistryState) -> Deci
         }
     }
     let records = match is_permanent {
-        true => [erasure(state, &due), forgetting(state, &subject)].concat(),
+        true => [erasure(state, &due), settings_tombstones(state, &subject)].concat(),
         false => vec![
             RegistryKey::DeleteSubject(subject).with(&RegistryValue::DeleteSubject { version: highest, max_id: None }),
         ],
@@ -71,7 +71,7 @@ pub(crate) fn delete_subject(call: &RegistryCall, state: &RegistryState) -> Deci
 }
 
 /// Updates the config fields that are present in the request. A `null` value removes the field.
-pub(crate) fn put_config(call: &RegistryCall, state: &RegistryState) -> Decided {
+pub(crate) fn put_config(call: &RegistryCall, state: &RegistryState) -> DecisionResult {
     let scope = &call.subject;
     let sent = call.json::<Map<String, Value>>()?;
     subject::check(scope, true)?;
@@ -87,17 +87,17 @@ pub(crate) fn put_config(call: &RegistryCall, state: &RegistryState) -> Decided 
     check_writable(state, scope)?;
     let config: ScopeConfig = serde_json::from_value(fields.into()).expect("each field was read alone");
     let size = RegistryEntrySize { bytes: scope.len() + json_bytes(&config), overhead_bytes: config.overhead_bytes() };
-    state.check_room(call.permissions.owner(), 0, size)?;
+    state.check_capacity(call.permissions.owner(), 0, size)?;
     let mut response = fields_of(&config);
     response.remove(LEVEL_NAMES.1).map(|level| response.insert(LEVEL_NAMES.0.into(), level));
     let record = RegistryKey::Config(scope.clone()).with(&RegistryValue::Config(config.into()));
     Ok(RegistryDecision { records: vec![record], response: json(&response) })
 }
 
-pub(crate) fn delete_config(call: &RegistryCall, state: &RegistryState) -> Decided {
+pub(crate) fn delete_config(call: &RegistryCall, state: &RegistryState) -> DecisionResult {
     let scope = call.subject.as_str();
     let own = state.own_config(&call.subject);
-    let old = own.cloned().or_else(|| is_top(scope).then(ScopeConfig::default));
+    let old = own.cloned().or_else(|| is_root_scope(scope).then(ScopeConfig::default));
     let mut old = old.ok_or_else(|| errors::subject_not_found(scope))?;
     old.compatibility_level = state.config(scope).compatibility_level;
     check_writable(state, scope)?;
@@ -105,11 +105,11 @@ pub(crate) fn delete_config(call: &RegistryCall, state: &RegistryState) -> Decid
     Ok(RegistryDecision { records, response: json(&old) })
 }
 
-pub(crate) fn put_mode(call: &RegistryCall, state: &RegistryState) -> Decided {
+pub(crate) fn put_mode(call: &RegistryCall, state: &RegistryState) -> DecisionResult {
     let scope = &call.subject;
     let sent = call.json::<Map<String, Value>>()?;
     subject::check(scope, true)?;
-    check_modes_may_change(state)?;
+    check_mode_mutability(state)?;
     if sent.get("mode") == Some(&Value::Null) {
         let records = state.own_mode(scope).map(|_| state.tombstones(RegistryKey::Mode(scope.clone())));
         return Ok(RegistryDecision { records: records.unwrap_or_default(), response: json(&json!({ "mode": null })) });
@@ -119,45 +119,49 @@ pub(crate) fn put_mode(call: &RegistryCall, state: &RegistryState) -> Decided {
     let mode = RegistryMode::named(name).ok_or_else(invalid)?;
     if mode == RegistryMode::Import {
         // An import chooses its own IDs, and all subjects in a context share one ID space.
-        call.permissions.demand(Operation::AlterConfigs, "")?;
+        call.permissions.authorize(Operation::AlterConfigs, "")?;
     }
     let mut records = Vec::new();
     if mode == RegistryMode::Import && state.mode(scope) != mode && !call.query.flag("force") {
-        let due: Vec<&Stored> = state.in_scope(if is_top(scope) { "" } else { scope }).collect();
+        let due: Vec<&Stored> = state.in_scope(if is_root_scope(scope) { "" } else { scope }).collect();
         if due.iter().any(|one| !one.is_deleted) {
             return Err(errors::not_permitted("Cannot import since found existing subjects"));
         }
         for one in &due {
-            call.permissions.demand(Operation::Delete, &one.subject)?;
-            check_unreferred(state, one, |_| true)?;
+            call.permissions.authorize(Operation::Delete, &one.subject)?;
+            check_unreferenced(state, one, |_| true)?;
         }
         records = erasure(state, &due);
         records.push(RegistryKey::ClearSubject(scope.clone()).with(&RegistryValue::Present));
     }
-    if state.own_mode(scope).is_none() && !is_top(scope) {
-        state.check_room(call.permissions.owner(), 0, RegistryEntrySize { bytes: scope.len(), overhead_bytes: 0 })?;
+    if state.own_mode(scope).is_none() && !is_root_scope(scope) {
+        state.check_capacity(
+            call.permissions.owner(),
+            0,
+            RegistryEntrySize { bytes: scope.len(), overhead_bytes: 0 },
+        )?;
     }
     records.push(RegistryKey::Mode(scope.clone()).with(&RegistryValue::Mode(mode)));
     Ok(RegistryDecision { records, response: json(&json!({ "mode": name })) })
 }
 
-pub(crate) fn delete_mode(call: &RegistryCall, state: &RegistryState) -> Decided {
+pub(crate) fn delete_mode(call: &RegistryCall, state: &RegistryState) -> DecisionResult {
     let scope = call.subject.as_str();
     let is_recursive = call.query.flag("recursive");
-    let old = state.own_mode(scope).or(is_top(scope).then_some(RegistryMode::ReadWrite));
+    let old = state.own_mode(scope).or(is_root_scope(scope).then_some(RegistryMode::ReadWrite));
     if old.is_none() && !is_recursive {
         return Err(errors::subject_not_found(scope));
     }
-    check_modes_may_change(state)?;
+    check_mode_mutability(state)?;
     let below = state.with_mode_in(scope).take_while(|_| is_recursive && context_of(scope) == scope);
     let due: Vec<&str> = state.own_mode(scope).map(|_| scope).into_iter().chain(below).collect();
-    due.iter().try_for_each(|scope| call.permissions.demand(Operation::AlterConfigs, scope))?;
+    due.iter().try_for_each(|scope| call.permissions.authorize(Operation::AlterConfigs, scope))?;
     let records = due.into_iter().flat_map(|scope| state.tombstones(RegistryKey::Mode(scope.into()))).collect();
     Ok(RegistryDecision { records, response: json(&old.map_or(json!({}), |mode| json!({ "mode": mode }))) })
 }
 
 /// Deletes an empty context. The response has no body.
-pub(crate) fn delete_context(call: &RegistryCall, state: &RegistryState) -> Decided {
+pub(crate) fn delete_context(call: &RegistryCall, state: &RegistryState) -> DecisionResult {
     let context = subject::context_named(&call.parameter)?;
     if state.in_scope(&context).any(|one| context_of(&one.subject) == context) {
         return Err(WebError::new(42211, format!("The specified context '{}' is not empty.", call.parameter)));
@@ -183,7 +187,7 @@ fn erasure(state: &RegistryState, versions: &[&Stored]) -> Vec<RawRecord> {
 }
 
 /// The records that delete the mode and the config of a subject.
-fn forgetting(state: &RegistryState, subject: &str) -> Vec<RawRecord> {
+fn settings_tombstones(state: &RegistryState, subject: &str) -> Vec<RawRecord> {
     let mode = state.own_mode(subject).map(|_| RegistryKey::Mode(subject.into()));
     let config = state.own_config(subject).map(|_| RegistryKey::Config(subject.into()));
     mode.into_iter().chain(config).flat_map(|key| state.tombstones(key)).collect()
@@ -220,7 +224,7 @@ fn fields_of(config: &ScopeConfig) -> Map<String, Value> {
 }
 
 /// True for the scopes that always have a config and a mode.
-fn is_top(scope: &str) -> bool {
+fn is_root_scope(scope: &str) -> bool {
     matches!(scope, "" | GLOBAL_CONTEXT)
 }
 
@@ -233,11 +237,11 @@ fn check_writable(state: &RegistryState, scope: &str) -> Result<(), WebError> {
     }
 }
 
-fn check_modes_may_change(state: &RegistryState) -> Result<(), WebError> {
+fn check_mode_mutability(state: &RegistryState) -> Result<(), WebError> {
     let why = "Mode changes are not allowed (ottla.registry.mode.mutability)";
-    if state.settings.modes_may_change { Ok(()) } else { Err(errors::not_permitted(why)) }
+    if state.settings.mode_mutability { Ok(()) } else { Err(errors::not_permitted(why)) }
 }
 
-fn check_unreferred(state: &RegistryState, one: &Stored, counts: impl Fn(&Stored) -> bool) -> Result<(), WebError> {
-    if state.referrers(one).any(counts) { Err(errors::still_referred_to(&one.subject, one.version)) } else { Ok(()) }
+fn check_unreferenced(state: &RegistryState, one: &Stored, counts: impl Fn(&Stored) -> bool) -> Result<(), WebError> {
+    if state.referrers(one).any(counts) { Err(errors::reference_exists(&one.subject, one.version)) } else { Ok(()) }
 }

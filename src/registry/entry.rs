@@ -78,7 +78,10 @@ impl<'a> SchemaEntry<'a> {
         };
         if format == "resolved" {
             let linked = LinkedSchema::of(state, &one.subject, &one.content)?;
-            linked.referenced.iter().try_for_each(|(_, to)| call.permissions.demand(Operation::Read, &to.subject))?;
+            linked
+                .referenced
+                .iter()
+                .try_for_each(|(_, to)| call.permissions.authorize(Operation::Read, &to.subject))?;
         }
         let parsed = worker.stored(state, one)?;
         if let Some(text) = worker.run(|budget| parsed.formatted(format, budget))? {

@@ -45,7 +45,7 @@ pub(crate) fn incompatible(subject: &str, findings: &[String]) -> WebError {
 pub(crate) const INVALID_SCHEMA: u32 = 42201;
 
 pub(crate) fn invalid_schema(why: impl Display) -> WebError {
-    WebError::new(INVALID_SCHEMA, format!("Invalid schema: {}", shortened(&why.to_string())))
+    WebError::new(INVALID_SCHEMA, format!("Invalid schema: {}", truncated(&why.to_string())))
 }
 
 pub(crate) fn empty_schema() -> WebError {
@@ -65,13 +65,13 @@ pub(crate) fn not_permitted(why: impl Into<String>) -> WebError {
     WebError::new(42205, why)
 }
 
-pub(crate) fn still_referred_to(subject: &str, version: i32) -> WebError {
+pub(crate) fn reference_exists(subject: &str, version: i32) -> WebError {
     let key = format!("{{magic=1,keytype=SCHEMA,subject={subject},version={version}}}");
     WebError::new(42206, format!("One or more references exist to the schema {key}."))
 }
 
 pub(crate) fn invalid_subject(subject: &str, why: &str) -> WebError {
-    WebError::new(42208, format!("The specified subject '{}' is not a valid: {why}.", shortened(subject)))
+    WebError::new(42208, format!("The specified subject '{}' is not a valid: {why}.", truncated(subject)))
 }
 
 pub(crate) fn too_large(why: impl Display) -> WebError {
@@ -93,7 +93,7 @@ pub(crate) fn no_leader(topic: &str, why: impl Display) -> WebError {
 }
 
 /// Truncates a long text.
-pub(crate) fn shortened(text: &str) -> String {
+pub(crate) fn truncated(text: &str) -> String {
     match text.len() > QUOTED_BYTES_MAX {
         true => format!("{}...", &text[..text.floor_char_boundary(QUOTED_BYTES_MAX)]),
         false => text.to_owned(),

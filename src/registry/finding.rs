@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::call::RegistryDecision;
 use crate::content::{LATEST, SchemaContent, schema_cost};
 use crate::reads::{find_id, find_version, readable};
-use crate::registering::{SchemaRequest, SentSchema, SubjectView};
+use crate::registering::{SchemaRequest, SubjectView, SubmittedSchema};
 use crate::registry::{Freshness, SchemaRegistry};
 use crate::schema_warnings::SchemaWarnings;
 use crate::state::{RegistryState, Stored};
@@ -22,7 +22,7 @@ const EXAMPLE_STEPS_MAX: u64 = 200_000;
 
 /// How a request identifies a schema.
 #[derive(Clone, Copy, Debug)]
-pub enum WantedSchema<'a> {
+pub enum SchemaSelector<'a> {
     /// By ID. The subject only selects the context.
     Id {
         id: i32,
@@ -54,29 +54,29 @@ pub struct FoundSchema {
 
 impl SchemaRegistry {
     /// Finds a schema that the caller may read. Returns the same errors as the registry's routes.
-    pub async fn find(&self, caller: &Caller, wanted: WantedSchema<'_>) -> Result<FoundSchema, WebError> {
+    pub async fn find(&self, caller: &Caller, wanted: SchemaSelector<'_>) -> Result<FoundSchema, WebError> {
         let permissions = &SubjectPermissions(Some(caller.clone()));
         match wanted {
-            WantedSchema::Id { id, subject } => {
+            SchemaSelector::Id { id, subject } => {
                 let subject = subject::normalized(subject);
                 let freshness = self.freshness_of_id(&subject, id);
-                self.found(freshness, |state| find_id(permissions, state, &state.aliased(&subject), id)).await
+                self.found(freshness, |state| find_id(permissions, state, &state.resolve_alias(&subject), id)).await
             }
-            WantedSchema::Guid(guid) => {
+            SchemaSelector::Guid(guid) => {
                 self.found(Freshness::Any, |state| readable(permissions, state.with_guid(guid), SchemaRef::Guid(guid)))
                     .await
             }
-            WantedSchema::Version { subject, version } => {
+            SchemaSelector::Version { subject, version } => {
                 let subject = subject::normalized(subject);
                 let version = version.unwrap_or(LATEST);
-                permissions.demand(Operation::Read, &subject)?;
+                permissions.authorize(Operation::Read, &subject)?;
                 let freshness = if version == LATEST { Freshness::Needed } else { Freshness::Preferred };
                 self.found(freshness, |state| {
-                    find_version(permissions, state, &state.aliased(&subject), version, false)
+                    find_version(permissions, state, &state.resolve_alias(&subject), version, false)
                 })
                 .await
             }
-            WantedSchema::Text { subject, schema_type, text } => {
+            SchemaSelector::Text { subject, schema_type, text } => {
                 self.check_size(text.as_bytes())?;
                 let registry = self.on_behalf_of(caller);
                 let _room = caller.memory().reserve(schema_cost(text.as_bytes())).await?;
@@ -90,9 +90,9 @@ impl SchemaRegistry {
     pub async fn version_in(&self, caller: &Caller, subject: &str, id: i32) -> Result<FoundSchema, WebError> {
         let permissions = SubjectPermissions(Some(caller.clone()));
         let subject = subject::normalized(subject);
-        permissions.demand(Operation::Read, &subject)?;
+        permissions.authorize(Operation::Read, &subject)?;
         self.found(Freshness::Any, |state| {
-            readable(&permissions, state.with_id_in(&state.aliased(&subject), id).into_iter(), id)
+            readable(&permissions, state.with_id_in(&state.resolve_alias(&subject), id).into_iter(), id)
         })
         .await
     }
@@ -131,13 +131,13 @@ impl SchemaRegistry {
         subject: String,
         content: SchemaContent,
     ) -> Result<FoundSchema, WebError> {
-        permissions.demand(Operation::Write, &subject)?;
+        permissions.authorize(Operation::Write, &subject)?;
         let mut sent =
-            SentSchema::new(SchemaRequest { content, ..SchemaRequest::default() }, permissions.clone(), false);
+            SubmittedSchema::new(SchemaRequest { content, ..SchemaRequest::default() }, permissions.clone(), false);
         let mut warnings = SchemaWarnings::default();
         let decide = move |state: &RegistryState, worker: &mut SchemaWorker| {
-            let target = state.aliased(&subject);
-            permissions.demand(Operation::Write, &target)?;
+            let target = state.resolve_alias(&subject);
+            permissions.authorize(Operation::Write, &target)?;
             let decision = sent.register(&SubjectView::new(state, &target), worker)?;
             warnings.log(&decision);
             let RegistryDecision { records, response } = decision;

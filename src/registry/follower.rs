@@ -17,15 +17,15 @@ use crate::errors;
 use crate::record::RawRecord;
 use crate::scope::RegistrySettings;
 use crate::state::{IdGap, RegistryState};
-use crate::topic_client::{ClientMaker, REQUEST_TIMEOUT, TopicClient};
-use ottla_base::env::{Env, spawn_vital};
+use crate::topic_client::{REQUEST_TIMEOUT, TopicClient, TopicClientFactory};
+use ottla_base::env::{Env, spawn_critical};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{LeaderEpoch, Offset, TopicId};
 use ottla_base::sabotage;
-use ottla_client::{ClientError, KafkaClient, Visible};
+use ottla_client::{ClientError, IsolationLevel, KafkaClient};
 use ottla_config::{Config, TopicSettings};
 use ottla_image::{ClusterImage, ResourceKind};
-use ottla_metadata::tier::TierStanding;
+use ottla_metadata::tier::TierOwnershipState;
 use ottla_metadata::{EPOCH_STRIDE, Failback, MirroredTopic, recovered_ms};
 use ottla_records::{BatchHeader, records};
 use ottla_web::WebError;
@@ -33,20 +33,20 @@ use ottla_web::WebError;
 /// The pause before a failed request is sent again.
 pub(crate) const PAUSE: Duration = Duration::from_millis(50);
 /// Each new state copies the changed parts of its maps, so a long log is loaded in steps of many mebibytes.
-const FETCHES_A_STEP: usize = 8;
+const FETCHES_PER_STEP: usize = 8;
 /// Batches totaling more than this many bytes are replayed on a blocking thread.
 const INLINE_BYTES_MAX: usize = 16 << 10;
 /// The maximum number of warnings logged for skipped records.
 const WARNINGS_MAX: u64 = 100;
 
 /// The registry's dependencies on the broker.
-pub struct RegistryParts {
+pub struct RegistryDependencies {
     pub env: Env,
     pub config: Arc<ArcSwap<Config>>,
     pub images: watch::Receiver<Arc<ClusterImage>>,
     pub cluster_id: String,
     /// Creates a client with the given client ID and full permissions. Returns `None` once the broker has stopped.
-    pub client: ClientMaker,
+    pub client: TopicClientFactory,
 }
 
 /// The state that has been replayed so far.
@@ -64,7 +64,7 @@ type DataBatches = Vec<(BatchHeader, Bytes)>;
 type LeaderEnd = (Option<TopicId>, Offset);
 
 pub(crate) struct TopicFollower {
-    pub parts: RegistryParts,
+    pub parts: RegistryDependencies,
     pub topic: String,
     pub skipped: AtomicU64,
     replayed: watch::Sender<Replayed>,
@@ -84,7 +84,7 @@ struct LeaderRequest {
     end: LeaderEnd,
 }
 
-impl RegistryParts {
+impl RegistryDependencies {
     pub(crate) fn client(&self, id: &'static str) -> TopicClient {
         let make = Arc::clone(&self.client);
         let topic = self.config.load().broker().ottla_registry_topic.clone();
@@ -93,7 +93,7 @@ impl RegistryParts {
 }
 
 impl TopicFollower {
-    pub(crate) fn new(parts: RegistryParts) -> Arc<TopicFollower> {
+    pub(crate) fn new(parts: RegistryDependencies) -> Arc<TopicFollower> {
         let config = parts.config.load_full();
         let state = Arc::new(RegistryState::new(Arc::new(RegistrySettings::of(
             config.broker(),
@@ -120,7 +120,7 @@ impl TopicFollower {
 
     /// Waits for a state that includes every write acknowledged before this call.
     pub(crate) async fn caught_up(self: &Arc<Self>, deadline: Instant) -> Result<Replayed, WebError> {
-        self.started.call_once(|| drop(spawn_vital(&self.parts.env, "schema registry", Arc::clone(self).follow())));
+        self.started.call_once(|| drop(spawn_critical(&self.parts.env, "schema registry", Arc::clone(self).follow())));
         let env = &self.parts.env;
         let caught_up = env.timeout(deadline.saturating_duration_since(env.now()), Box::pin(self.catch_up())).await;
         caught_up.ok_or_else(|| errors::no_leader(&self.topic, &*self.last_failure.lock()))
@@ -180,8 +180,8 @@ impl TopicFollower {
 
     /// True while the cluster's bucket may hold schemas that the topic lacks.
     fn awaits_adoption(&self) -> bool {
-        let standing = TierStanding::of(&self.image());
-        let went_back = matches!(standing, TierStanding::Recovered(_) | TierStanding::Rebuilding(true));
+        let standing = TierOwnershipState::of(&self.image());
+        let went_back = matches!(standing, TierOwnershipState::Recovered(_) | TierOwnershipState::Rebuilding(true));
         went_back && self.parts.config.load().has_tier()
     }
 
@@ -295,8 +295,8 @@ impl TopicFollower {
         let corrupt = |why| ClientError::Unavailable { code: ErrorCode::CorruptMessage, why };
         let mut all = Vec::new();
         let mut next = from;
-        for _ in 0..FETCHES_A_STEP {
-            let Some(fetched) = client.fetch(&self.topic, 0, next, Visible::Committed).await? else {
+        for _ in 0..FETCHES_PER_STEP {
+            let Some(fetched) = client.fetch(&self.topic, 0, next, IsolationLevel::Committed).await? else {
                 let (start, end) = client.ends(&self.topic, 0).await?;
                 return Ok((next <= end).then(|| (all, next.max(start))));
             };

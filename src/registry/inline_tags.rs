@@ -19,7 +19,7 @@ type JsonFields = Vec<(String, Json)>;
 type EntityVisitor<'a> = dyn FnMut(&str, &mut JsonFields) + 'a;
 
 /// The text of `new` with the tags of `latest` added; `None` if it already has them all.
-pub(crate) fn propagated(latest: &SchemaContent, new: &SchemaContent) -> Result<Option<String>, WebError> {
+pub(crate) fn propagate_tags(latest: &SchemaContent, new: &SchemaContent) -> Result<Option<String>, WebError> {
     let schema_type = latest.known_type()?;
     let is_protobuf = schema_type == SchemaType::Protobuf;
     let has = |mark: &str| latest.schema.contains(mark);
@@ -124,7 +124,7 @@ mod tests {
             schema: text.replace('\'', "\"").replace("PII", r#""confluent:tags":["P"]"#),
             ..SchemaContent::default()
         };
-        let text = propagated(&content(latest), &content(new)).map_err(|error| error.code)?;
+        let text = propagate_tags(&content(latest), &content(new)).map_err(|error| error.code)?;
         Ok(text.map(|text| text.replace(r#""confluent:tags":["P"]"#, "PII").replace('"', "'")))
     }
 

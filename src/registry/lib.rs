@@ -50,10 +50,10 @@ mod validation;
 mod worker;
 mod writer;
 
-pub use finding::{FoundSchema, WantedSchema};
-pub use follower::RegistryParts;
+pub use finding::{FoundSchema, SchemaSelector};
+pub use follower::RegistryDependencies;
 pub use ottla_schemas::{Framed, SchemaRef};
-pub use registry::{RegistryFigures, SchemaRegistry};
+pub use registry::{SchemaRegistry, SchemaRegistryMetrics};
 pub use routes::RegistryRequest;
 pub use snapshot::RegistrySnapshot;
 pub use worker::SchemaWorker;

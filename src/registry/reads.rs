@@ -16,10 +16,10 @@ use crate::worker::SchemaWorker;
 use ottla_web::{Operation, WebError};
 
 type ReadResult = Result<Vec<u8>, WebError>;
-pub(crate) type ResponsePieces = Box<dyn Iterator<Item = Vec<u8>> + Send>;
+pub(crate) type ResponseChunks = Box<dyn Iterator<Item = Vec<u8>> + Send>;
 
 /// The maximum number of entries in a page of schemas or referrers.
-const SCHEMAS_A_PAGE: usize = 1000;
+const SCHEMAS_PER_PAGE: usize = 1000;
 const PAGE_BYTES_MAX: usize = 64 << 20;
 
 #[derive(Serialize)]
@@ -68,7 +68,7 @@ pub(crate) fn version_text(call: &RegistryCall, state: &RegistryState, worker: &
 pub(crate) fn referrers(call: &RegistryCall, state: &RegistryState, _: &mut SchemaWorker) -> ReadResult {
     let all = state.referrers(version_in_path(call, state, true)?);
     let shown = all.filter(|one| is_listed(call, one) && call.permissions.allow(Operation::Describe, &one.subject));
-    Ok(json(&call.page(shown.map(|one| one.id).collect::<BTreeSet<_>>().into_iter(), SCHEMAS_A_PAGE)?))
+    Ok(json(&call.page(shown.map(|one| one.id).collect::<BTreeSet<_>>().into_iter(), SCHEMAS_PER_PAGE)?))
 }
 
 pub(crate) fn latest_with_metadata(
@@ -100,11 +100,12 @@ pub(crate) fn schema_text(call: &RegistryCall, state: &RegistryState, worker: &m
 }
 
 pub(crate) fn subjects_of_id(call: &RegistryCall, state: &RegistryState, _: &mut SchemaWorker) -> ReadResult {
-    Ok(json(&call.page(holders(call, state)?.into_keys(), usize::MAX)?))
+    Ok(json(&call.page(subjects_using_id(call, state)?.into_keys(), usize::MAX)?))
 }
 
 pub(crate) fn versions_of_id(call: &RegistryCall, state: &RegistryState, _: &mut SchemaWorker) -> ReadResult {
-    let all = holders(call, state)?.into_iter().map(|(subject, version)| SubjectAndVersion { subject, version });
+    let all =
+        subjects_using_id(call, state)?.into_iter().map(|(subject, version)| SubjectAndVersion { subject, version });
     Ok(json(&call.page(all, usize::MAX)?))
 }
 
@@ -130,12 +131,12 @@ pub(crate) fn schemas(call: &RegistryCall, state: &RegistryState, _: &mut Schema
 }
 
 /// The response to `GET /schemas`, as chunks that are generated on demand.
-pub(crate) fn schema_list(call: &RegistryCall, state: &RegistryState) -> Result<ResponsePieces, WebError> {
+pub(crate) fn schema_list(call: &RegistryCall, state: &RegistryState) -> Result<ResponseChunks, WebError> {
     let prefix = subject::normalized(call.query.get("subjectPrefix").unwrap_or_default());
     let mut aliases: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     let shown = |alias: &&str| call.query.flag("aliases") && call.permissions.allow(Operation::Describe, alias);
     for alias in state.aliases().filter(shown).filter(|alias| has_prefix(alias, &prefix)) {
-        aliases.entry(state.aliased(alias)).or_default().push(alias);
+        aliases.entry(state.resolve_alias(alias)).or_default().push(alias);
     }
     let aliased =
         aliases.keys().filter(|target| !has_prefix(target, &prefix)).flat_map(|target| state.versions(target));
@@ -152,7 +153,7 @@ pub(crate) fn schema_list(call: &RegistryCall, state: &RegistryState) -> Result<
     let has_rule =
         |one: &Stored| rule_type.is_none_or(|name| one.content.rule_set.iter().any(|set| set.has_type(name)));
     let listed = listed.filter(|one| has_rule(one) && call.permissions.allow(Operation::Read, &one.subject));
-    let page = call.page(listed, SCHEMAS_A_PAGE)?;
+    let page = call.page(listed, SCHEMAS_PER_PAGE)?;
     if page.iter().map(|one| one.content.bytes()).sum::<usize>() > PAGE_BYTES_MAX {
         return Err(WebError::new(
             422,
@@ -206,7 +207,7 @@ pub(crate) fn find_version<'a>(
     version: i32,
     with_deleted: bool,
 ) -> Result<&'a Stored, WebError> {
-    let mut found = state.namesakes(subject).filter_map(|name| state.version(&name, version, with_deleted));
+    let mut found = state.same_name_subjects(subject).filter_map(|name| state.version(&name, version, with_deleted));
     let found = found.find(|one| permissions.allow(Operation::Read, &one.subject));
     found.ok_or_else(|| missing(state, subject, with_deleted, errors::version_not_found(version)))
 }
@@ -220,25 +221,27 @@ pub(crate) fn find_id<'a>(
     id: i32,
 ) -> Result<&'a Stored, WebError> {
     let (context, name) = subject::split(subject);
-    let named = state.namesakes(subject).take_while(|_| !name.is_empty()).find_map(|one| state.with_id_in(&one, id));
+    let named =
+        state.same_name_subjects(subject).take_while(|_| !name.is_empty()).find_map(|one| state.with_id_in(&one, id));
     let context = named.map_or(context, |one| context_of(&one.subject));
     readable(permissions, named.into_iter().chain(state.with_id(context, id)), id)
 }
 
 /// True if no record that has yet to be replayed can change the result of [`find_id`], other than by deleting it.
-pub(crate) fn is_id_settled(state: &RegistryState, subject: &str, id: i32) -> bool {
+pub(crate) fn is_id_final(state: &RegistryState, subject: &str, id: i32) -> bool {
     let (context, name) = subject::split(subject);
     !context.is_empty() || name.is_empty() || state.with_id_in(subject, id).is_some()
 }
 
-/// The first of `holders`, which are versions with the same schema, that the caller may read.
+/// The first of `subjects_using_id`, which are versions with the same schema, that the caller may read.
 pub(crate) fn readable<'a>(
     permissions: &SubjectPermissions,
-    mut holders: impl Iterator<Item = &'a Stored>,
+    mut subjects_using_id: impl Iterator<Item = &'a Stored>,
     id: impl std::fmt::Display,
 ) -> Result<&'a Stored, WebError> {
-    let first = holders.next().ok_or_else(|| errors::schema_not_found(&id))?;
-    let found = [first].into_iter().chain(holders).find(|one| permissions.allow(Operation::Read, &one.subject));
+    let first = subjects_using_id.next().ok_or_else(|| errors::schema_not_found(&id))?;
+    let found =
+        [first].into_iter().chain(subjects_using_id).find(|one| permissions.allow(Operation::Read, &one.subject));
     found.ok_or_else(|| {
         permissions.audit_hidden(Operation::Read, &first.subject);
         WebError::new(
@@ -266,7 +269,7 @@ fn version_in_path<'a>(
 
 fn id_in_path<'a>(call: &RegistryCall, state: &'a RegistryState) -> Result<&'a Stored, WebError> {
     let id = call.parameter.parse().map_err(|_| WebError::new(404, "HTTP 404 Not Found"))?;
-    find_id(&call.permissions, state, &state.aliased(&call.queried_subject()), id)
+    find_id(&call.permissions, state, &state.resolve_alias(&call.queried_subject()), id)
 }
 
 fn guid_in_path(call: &RegistryCall) -> Result<Guid, WebError> {
@@ -276,7 +279,7 @@ fn guid_in_path(call: &RegistryCall) -> Result<Guid, WebError> {
 }
 
 /// The subjects that use the schema ID in the request path, each with its newest version that has this ID.
-fn holders<'a>(call: &RegistryCall, state: &'a RegistryState) -> Result<BTreeMap<&'a str, i32>, WebError> {
+fn subjects_using_id<'a>(call: &RegistryCall, state: &'a RegistryState) -> Result<BTreeMap<&'a str, i32>, WebError> {
     let found = id_in_path(call, state)?;
     let all = state.with_id(context_of(&found.subject), found.id);
     let mut newest = BTreeMap::new();

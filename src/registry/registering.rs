@@ -1,6 +1,6 @@
 //! Operations on a schema that a client sends: lookup, compatibility check and registration. Pure.
 //!
-//! A registration is decided again whenever the log has advanced. [`SentSchema`] caches the results of parsing and
+//! A registration is decided again whenever the log has advanced. [`SubmittedSchema`] caches the results of parsing and
 //! comparison, so that a slow schema is not starved by fast ones.
 
 use std::collections::BTreeMap;
@@ -44,7 +44,7 @@ pub(crate) struct SchemaRequest {
 }
 
 /// The schema in a request, with the cached results of the work done on it.
-pub(crate) struct SentSchema {
+pub(crate) struct SubmittedSchema {
     request: SchemaRequest,
     permissions: SubjectPermissions,
     normalizes: bool,
@@ -80,10 +80,10 @@ pub(crate) fn look_up(
 ) -> Result<Vec<u8>, WebError> {
     let subject = call.target(state)?;
     let with_deleted = call.query.flag("deleted");
-    let mut sent = SentSchema::of(call)?;
+    let mut sent = SubmittedSchema::of(call)?;
     let is_candidate =
         |name: &String| state.has_subject(name, with_deleted) && call.permissions.allow(Operation::Read, name);
-    for name in state.namesakes(&subject).filter(is_candidate) {
+    for name in state.same_name_subjects(&subject).filter(is_candidate) {
         match sent.look_up(&SubjectView::new(state, &name), worker, with_deleted) {
             Ok(Some(one)) => return Ok(json(&SchemaEntry::requested(call, state, worker, &one)?)),
             Err(refused) if name == subject => return Err(refused),
@@ -109,7 +109,7 @@ pub(crate) fn check(
             (_, found) => found.into_iter().collect(),
         },
     };
-    let mut sent = SentSchema::of(call)?;
+    let mut sent = SubmittedSchema::of(call)?;
     let subject = SubjectView::new(state, &name);
     let printed = match sent.request.content.schema.trim() {
         "" => Err(errors::empty_schema()),
@@ -174,19 +174,23 @@ impl<'a> SubjectView<'a> {
     }
 }
 
-impl SentSchema {
-    pub(crate) fn of(call: &RegistryCall) -> Result<SentSchema, WebError> {
+impl SubmittedSchema {
+    pub(crate) fn of(call: &RegistryCall) -> Result<SubmittedSchema, WebError> {
         let request: SchemaRequest = call.json()?;
         if request.schema_tags_to_add.iter().chain(&request.schema_tags_to_remove).any(|edits| !edits.is_empty()) {
             let why = "schemaTagsToAdd and schemaTagsToRemove are not supported: edit the tags in the schema";
             return Err(errors::invalid_schema(why));
         }
-        Ok(SentSchema::new(request, call.permissions.clone(), call.query.flag("normalize")))
+        Ok(SubmittedSchema::new(request, call.permissions.clone(), call.query.flag("normalize")))
     }
 
-    pub(crate) fn new(mut request: SchemaRequest, permissions: SubjectPermissions, normalizes: bool) -> SentSchema {
+    pub(crate) fn new(
+        mut request: SchemaRequest,
+        permissions: SubjectPermissions,
+        normalizes: bool,
+    ) -> SubmittedSchema {
         request.id = request.id.filter(|id| *id >= 0);
-        SentSchema { request, permissions, normalizes, printed: None, passed: BTreeMap::new() }
+        SubmittedSchema { request, permissions, normalizes, printed: None, passed: BTreeMap::new() }
     }
 
     /// Registers the schema, unless the subject already has it. The response is the version.
@@ -238,7 +242,7 @@ impl SentSchema {
             at_ms: 0,
             unknown,
         };
-        state.check_room(self.permissions.owner(), 1, state.own_bytes(&new))?;
+        state.check_capacity(self.permissions.owner(), 1, state.own_bytes(&new))?;
         Ok(RegistryDecision { records: records_of(state, &new), response: Arc::new(new) })
     }
 
@@ -352,7 +356,7 @@ impl SentSchema {
         };
         let propagates = self.request.propagate_schema_tags == Some(true) && subject.mode != RegistryMode::Import;
         if let Some(latest) = subject.latest.filter(|_| propagates)
-            && let Some(tagged) = inline_tags::propagated(&latest.content, &content)?
+            && let Some(tagged) = inline_tags::propagate_tags(&latest.content, &content)?
         {
             content.schema = tagged;
         }
@@ -361,12 +365,12 @@ impl SentSchema {
                 return Err(errors::invalid_schema("a reference requires a name, a subject and a version"));
             }
             let to = subject::beside(subject.name, &reference.subject);
-            self.permissions.demand(Operation::Read, &to)?;
+            self.permissions.authorize(Operation::Read, &to)?;
             let found = subject.state.version(&to, reference.version, true);
             reference.version = found.ok_or_else(|| errors::no_such_reference(&to, reference.version))?.version;
         }
         let linked = LinkedSchema::of(subject.state, subject.name, &Arc::new(content))?;
-        linked.referenced.iter().try_for_each(|(_, one)| self.permissions.demand(Operation::Read, &one.subject))?;
+        linked.referenced.iter().try_for_each(|(_, one)| self.permissions.authorize(Operation::Read, &one.subject))?;
         Ok(linked)
     }
 
@@ -458,7 +462,8 @@ impl PrintedSchema {
         if let Some(found) = by_guid.find(|one| is_wanted(one) && one.content.is_same(content)) {
             return Ok(Some(Arc::clone(found)));
         }
-        for one in state.versions(subject.name).rev().filter(|one| is_wanted(one) && may_stand_for(content, one)) {
+        for one in state.versions(subject.name).rev().filter(|one| is_wanted(one) && matches_except_text(content, one))
+        {
             if worker.stored_identity(state, one)? == Some(self.identity) {
                 return Ok(Some(Arc::clone(one)));
             }
@@ -469,13 +474,13 @@ impl PrintedSchema {
 
 /// True if a version matches `content` in everything except possibly the schema text. Java's serializers send
 /// references inlined, and a client need not know the version that a schema was pinned to.
-fn may_stand_for(content: &SchemaContent, one: &SchemaVersion) -> bool {
+fn matches_except_text(content: &SchemaContent, one: &SchemaVersion) -> bool {
     let stored = &*one.content;
     let sent = content.metadata.as_deref();
     let has = stored.metadata.as_deref();
     let has_metadata = || match (content.property(VERSION_PROPERTY), stored.property(VERSION_PROPERTY)) {
-        (Some(pinned), None) => pinned == one.version.to_string() && SchemaMetadata::are_alike_unpinned(sent, has),
-        (None, Some(_)) => SchemaMetadata::are_alike_unpinned(sent, has),
+        (Some(pinned), None) => pinned == one.version.to_string() && SchemaMetadata::eq_ignoring_version(sent, has),
+        (None, Some(_)) => SchemaMetadata::eq_ignoring_version(sent, has),
         _ => sent == has,
     };
     content.type_name() == stored.type_name()
@@ -499,12 +504,12 @@ fn compare(
     {
         if is_demanded {
             let found = worker.run(|budget| reader.reads(writer, policy, budget))?;
-            findings.extend(found.iter().map(|one| errors::shortened(&one.message(is_new))));
+            findings.extend(found.iter().map(|one| errors::truncated(&one.message(is_new))));
         }
     }
     if !findings.is_empty() {
         findings.push(format!("{{oldSchemaVersion: {}}}", old.version));
-        findings.push(format!("{{oldSchema: '{}'}}", errors::shortened(&old.content.schema)));
+        findings.push(format!("{{oldSchema: '{}'}}", errors::truncated(&old.content.schema)));
     }
     Ok(findings)
 }

@@ -8,8 +8,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use crate::errors;
-use crate::follower::{RegistryParts, TopicFollower};
-use crate::reads::is_id_settled;
+use crate::follower::{RegistryDependencies, TopicFollower};
+use crate::reads::is_id_final;
 use crate::record_names::RecordNames;
 use crate::state::RegistryState;
 use crate::threads::SchemaThreads;
@@ -32,25 +32,25 @@ pub(crate) struct RegistryCore {
     pub follower: Arc<TopicFollower>,
     writer: TopicWriter,
     threads: SchemaThreads,
-    /// Held by the currently running job of [`SchemaRegistry::work_in_turn`].
+    /// Held by the currently running job of [`SchemaRegistry::work_exclusive`].
     pub long_work: Arc<tokio::sync::Mutex<()>>,
     cache: Arc<Mutex<ParsedSchemas>>,
     steps_max: u64,
     timeout: Duration,
-    pub refused_records: AtomicU64,
+    pub rejected_records: AtomicU64,
     pub validation: RecordNames,
 }
 
 /// Statistics about the contents and activity of a node's registry.
 #[derive(Default)]
-pub struct RegistryFigures {
+pub struct SchemaRegistryMetrics {
     pub subjects: usize,
     pub versions: usize,
     pub bytes: usize,
     /// Records of its topic that could not be read.
     pub skipped_records: u64,
     /// Produced records that failed validation.
-    pub refused_records: u64,
+    pub rejected_records: u64,
 }
 
 /// How fresh a state must be to serve a request. Errors are returned only from a state that has caught up.
@@ -65,7 +65,7 @@ pub(crate) enum Freshness {
 }
 
 impl SchemaRegistry {
-    pub fn new(parts: RegistryParts) -> SchemaRegistry {
+    pub fn new(parts: RegistryDependencies) -> SchemaRegistry {
         let config = parts.config.load_full();
         let env = parts.env.clone();
         let follower = TopicFollower::new(parts);
@@ -77,7 +77,7 @@ impl SchemaRegistry {
             cache: Arc::default(),
             steps_max: config.broker().ottla_registry_work_steps_max.unsigned_abs(),
             timeout: Duration::from_millis(config.broker().ottla_registry_timeout_ms.unsigned_abs().into()),
-            refused_records: AtomicU64::new(0),
+            rejected_records: AtomicU64::new(0),
             validation: RecordNames::new(&env),
         };
         SchemaRegistry(Arc::new(core), Arc::default())
@@ -95,13 +95,13 @@ impl SchemaRegistry {
     }
 
     /// `None` until the topic is loaded.
-    pub fn figures(&self) -> Option<RegistryFigures> {
-        self.0.follower.loaded().map(|state| RegistryFigures {
+    pub fn figures(&self) -> Option<SchemaRegistryMetrics> {
+        self.0.follower.loaded().map(|state| SchemaRegistryMetrics {
             subjects: state.subject_count,
             versions: state.version_count(),
             bytes: state.bytes,
             skipped_records: self.0.follower.skipped.load(Ordering::Relaxed),
-            refused_records: self.0.refused_records.load(Ordering::Relaxed),
+            rejected_records: self.0.rejected_records.load(Ordering::Relaxed),
         })
     }
 
@@ -138,7 +138,7 @@ impl SchemaRegistry {
 
     /// How fresh a state must be to look up an ID for a subject, which may resolve the ID in another context.
     pub(crate) fn freshness_of_id(&self, subject: &str, id: i32) -> Freshness {
-        let is_settled = self.0.follower.loaded().is_some_and(|state| is_id_settled(&state, subject, id));
+        let is_settled = self.0.follower.loaded().is_some_and(|state| is_id_final(&state, subject, id));
         if is_settled { Freshness::Any } else { Freshness::Preferred }
     }
 
@@ -152,7 +152,7 @@ impl SchemaRegistry {
         F: Future<Output = Result<T, WebError>>,
     {
         if freshness == Freshness::Preferred
-            && let Some(state) = self.caught_up_soon().await
+            && let Some(state) = self.try_catch_up().await
         {
             return response(state).await;
         }
@@ -181,7 +181,7 @@ impl SchemaRegistry {
     /// decided outside the writer, so that it delays no write round and needs no leader if the schema is already
     /// registered.
     pub(crate) async fn write_if_new<T: Send + 'static>(&self, mut decide: impl Decide<T>) -> Result<T, WebError> {
-        let fresh = self.caught_up_soon().await;
+        let fresh = self.try_catch_up().await;
         let is_fresh = fresh.is_some();
         let state = match fresh.or_else(|| self.0.follower.loaded()) {
             Some(state) => state,
@@ -195,7 +195,7 @@ impl SchemaRegistry {
     }
 
     /// Returns a caught-up state, or `None` if the leader does not respond within [`LEADER_TIMEOUT`].
-    async fn caught_up_soon(&self) -> Option<Arc<RegistryState>> {
+    async fn try_catch_up(&self) -> Option<Arc<RegistryState>> {
         self.caught_up_within(LEADER_TIMEOUT.min(self.0.timeout)).await.ok()
     }
 

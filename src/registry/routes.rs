@@ -12,7 +12,7 @@ use serde_json::json;
 use crate::call::{RegistryCall, RegistryDecision, json};
 use crate::content::{LATEST, schema_cost};
 use crate::entry::SchemaEntry;
-use crate::registering::{self, SentSchema, SubjectView};
+use crate::registering::{self, SubjectView, SubmittedSchema};
 use crate::registry::Freshness::{self, Any, Needed, Preferred};
 use crate::registry::SchemaRegistry;
 use crate::schema_warnings::SchemaWarnings;
@@ -32,7 +32,7 @@ const BODY_BYTES_MAX: usize = 8 << 20;
 const VERSION: &str = "8.3.1";
 
 type ReadHandler = fn(&RegistryCall, &RegistryState, &mut SchemaWorker) -> Result<Vec<u8>, WebError>;
-type Changing = fn(&RegistryCall, &RegistryState) -> Result<RegistryDecision<Vec<u8>>, WebError>;
+type WriteHandler = fn(&RegistryCall, &RegistryState) -> Result<RegistryDecision<Vec<u8>>, WebError>;
 
 /// A request to one of the registry's routes, without its body.
 #[derive(Clone, Copy)]
@@ -43,23 +43,28 @@ pub struct RegistryRequest<'a> {
 }
 
 #[derive(Clone, Copy)]
-enum Handling {
+enum RegistryRouteHandler {
     /// Served from the cluster ID alone.
     Fixed(fn(&str) -> serde_json::Value),
     /// Served on the connection's thread, unless a `format` is requested.
     Quick(Freshness, ReadHandler),
     /// Served on a schema worker thread.
     Slow(Freshness, ReadHandler),
-    Change(Changing),
+    Change(WriteHandler),
     Register,
 }
-use Handling::{Change, Fixed, Quick, Register, Slow};
+use RegistryRouteHandler::{Change, Fixed, Quick, Register, Slow};
 
 /// A route with the permission that it requires on the subject in the path, or on the cluster. The permission is `None`
 /// where the response is filtered by authorization instead.
-type RegistryRoute = WebRoute<(Option<Operation>, Handling)>;
+type RegistryRoute = WebRoute<(Option<Operation>, RegistryRouteHandler)>;
 
-const fn row(method: &'static str, path: &'static str, right: Option<Operation>, handling: Handling) -> RegistryRoute {
+const fn row(
+    method: &'static str,
+    path: &'static str,
+    right: Option<Operation>,
+    handling: RegistryRouteHandler,
+) -> RegistryRoute {
     WebRoute { method, path, handler: (right, handling) }
 }
 
@@ -114,7 +119,7 @@ impl WebService for SchemaRegistry {
             let content_type = request.accepted(&TYPES)?;
             let permissions = SubjectPermissions(Some(request.caller.clone()));
             let mut call = call_of(found, parameters, context, std::mem::take(&mut request.query), permissions);
-            call.demand()?;
+            call.authorize()?;
             if call.query.all("findTags").any(|tags| !tags.is_empty()) {
                 return Err(WebError::new(
                     422,
@@ -156,7 +161,7 @@ impl SchemaRegistry {
         let (found, parameters) = ottla_web::route_of(ROUTES, method, &path)?;
         let permissions = SubjectPermissions(Some(caller.clone()));
         let mut call = call_of(found, parameters, None, ottla_web::WebQuery::parse(query), permissions);
-        call.demand()?;
+        call.authorize()?;
         call.body = body.map(json).unwrap_or_default().into();
         self.check_size(&call.body)?;
         let _memory = caller.memory().reserve(schema_cost(&call.body)).await?;
@@ -181,7 +186,7 @@ impl SchemaRegistry {
         Ok(body)
     }
 
-    async fn handle(&self, handling: Handling, call: RegistryCall) -> Result<Vec<u8>, WebError> {
+    async fn handle(&self, handling: RegistryRouteHandler, call: RegistryCall) -> Result<Vec<u8>, WebError> {
         let (freshness, reading) = match handling {
             Fixed(response) => return Ok(json(&response(&self.0.follower.parts.cluster_id))),
             Change(decide) => {
@@ -251,7 +256,7 @@ fn registration(call: RegistryCall) -> impl crate::writer::Decide<Vec<u8>> {
     move |state: &RegistryState, worker: &mut SchemaWorker| {
         let sent = match &mut sent {
             Some(sent) => sent,
-            none => none.insert(SentSchema::of(&call)?),
+            none => none.insert(SubmittedSchema::of(&call)?),
         };
         let decision = sent.register(&SubjectView::new(state, &call.target(state)?), worker)?;
         warnings.log(&decision);
@@ -270,7 +275,7 @@ fn take_context(path: &mut Vec<String>) -> Result<Option<String>, WebError> {
         return Ok(None);
     }
     let context =
-        subject::context_named(&path[1]).map_err(|why| WebError::new(400, errors::shortened(&why.message)))?;
+        subject::context_named(&path[1]).map_err(|why| WebError::new(400, errors::truncated(&why.message)))?;
     path.drain(..2);
     Ok(Some(context))
 }
@@ -304,7 +309,7 @@ fn scope(cluster_id: &str) -> serde_json::Value {
 
 /// Serves `METHOD /path?query` directly from a state, and returns the response and the records. For test scripts.
 #[cfg(test)]
-pub(crate) fn respond_at_once(
+pub(crate) fn respond_from_state(
     state: &RegistryState,
     worker: &mut SchemaWorker,
     (method, target, body): (&str, &str, &str),

@@ -12,7 +12,7 @@ use ottla_schemas::ComparisonPolicy;
 #[derive(Debug)]
 pub(crate) struct RegistrySettings {
     pub level: String,
-    pub modes_may_change: bool,
+    pub mode_mutability: bool,
     pub versions_max: usize,
     pub bytes_max: usize,
     /// The registry's share of `ottla.memory.bytes`.
@@ -79,7 +79,7 @@ impl RegistrySettings {
     pub(crate) fn of(broker: &BrokerSettings, memory_limit_bytes: usize) -> RegistrySettings {
         RegistrySettings {
             level: broker.ottla_registry_compatibility_level.to_uppercase(),
-            modes_may_change: broker.ottla_registry_mode_mutability,
+            mode_mutability: broker.ottla_registry_mode_mutability,
             versions_max: usize::try_from(broker.ottla_registry_versions_max).unwrap_or(usize::MAX),
             bytes_max: usize::try_from(broker.ottla_registry_bytes_max).unwrap_or(usize::MAX),
             memory_bytes_max: schema_bytes(memory_limit_bytes),

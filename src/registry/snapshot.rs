@@ -42,7 +42,7 @@ impl SchemaRegistry {
 
     /// Like [`SchemaRegistry::work`], for the steps of a long-running task such as a search. Only one such job runs at
     /// a time, so together they use at most one core.
-    pub async fn work_in_turn<T>(&self, job: impl FnOnce(&mut SchemaWorker) -> T + Send + 'static) -> T
+    pub async fn work_exclusive<T>(&self, job: impl FnOnce(&mut SchemaWorker) -> T + Send + 'static) -> T
     where
         T: Send + 'static,
     {
@@ -60,18 +60,18 @@ impl RegistrySnapshot {
     /// The response of the route `GET /path?query`. The query must not specify a `format`.
     pub fn get<T: DeserializeOwned>(&self, path: &[&str], query: &str) -> Result<T, WebError> {
         let (call, response) = reading_route(path, query, self.permissions.clone())?;
-        call.demand()?;
+        call.authorize()?;
         let body = response(&call, &self.state, &mut self.registry.worker())?;
         serde_json::from_slice(&body).map_err(|why| WebError::new(500, why.to_string()))
     }
 
     /// True if the caller has the permission that `GET /path` requires. The check is not written to the audit log.
     pub fn allows(&self, path: &[&str]) -> bool {
-        self.allows_to("GET", path)
+        self.allows_method("GET", path)
     }
 
     /// Like [`RegistrySnapshot::allows`], for any method.
-    pub fn allows_to(&self, method: &str, path: &[&str]) -> bool {
+    pub fn allows_method(&self, method: &str, path: &[&str]) -> bool {
         is_allowed(method, path, self.permissions.clone())
     }
 
@@ -80,7 +80,7 @@ impl RegistrySnapshot {
         let state = &*self.state;
         let permissions = &self.permissions;
         let found = match named {
-            SchemaRef::Id(id) => find_id(permissions, state, &state.aliased(&subject::normalized(subject)), id),
+            SchemaRef::Id(id) => find_id(permissions, state, &state.resolve_alias(&subject::normalized(subject)), id),
             SchemaRef::Guid(guid) => readable(permissions, state.with_guid(guid), named),
         };
         FoundSchema::of(state, found?)

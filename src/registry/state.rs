@@ -115,7 +115,7 @@ impl RegistryState {
     pub(crate) fn replay(&mut self, raw: &RawRecord, offset: Offset, at_ms: WallMillis) -> Result<(), String> {
         self.end = offset + 1;
         // Keep the ID reserved even if the schema is skipped, because records may have been produced with it.
-        let keep_id = |_: &String| drop(claimed_id(raw).map(|(subject, id)| self.note_id(context_of(&subject), id)));
+        let keep_id = |_: &String| drop(claimed_id(raw).map(|(subject, id)| self.record_id(context_of(&subject), id)));
         let Some(RegistryRecord { key, sequence, value }) = raw.read(at_ms).inspect_err(keep_id)? else {
             return Ok(());
         };
@@ -133,14 +133,14 @@ impl RegistryState {
             }
             _ => self.emptied.remove(&raw.key),
         };
-        if value.is_some() && sequence.is_some_and(|sequence| !self.has_won(sequence, offset)) {
+        if value.is_some() && sequence.is_some_and(|sequence| !self.wins_sequence(sequence, offset)) {
             return Ok(());
         }
         match (key, value) {
             (_, Some(RegistryValue::Schema(version))) => return self.put(version),
             (RegistryKey::Schema(subject, version), _) => self.remove(&(subject.into(), version)),
             (RegistryKey::DeleteSubject(subject), Some(RegistryValue::DeleteSubject { version, max_id })) => {
-                self.note_id(context_of(&subject), max_id.unwrap_or(0));
+                self.record_id(context_of(&subject), max_id.unwrap_or(0));
                 let due = self.versions(&subject).filter(|one| !one.is_deleted && one.version <= version);
                 for one in due.cloned().collect::<Vec<_>>() {
                     self.put(SchemaVersion { is_deleted: true, ..(*one).clone() })?;
@@ -159,7 +159,7 @@ impl RegistryState {
                     self.modes.insert(scope, mode);
                 }
             }
-            (RegistryKey::Context(context), Some(_)) => self.note_context(&context),
+            (RegistryKey::Context(context), Some(_)) => self.record_context(&context),
             (RegistryKey::Context(context), None) => drop(self.contexts.remove(&context)),
             (RegistryKey::DeleteSubject(_) | RegistryKey::ClearSubject(_), _) => {}
         }
@@ -169,17 +169,17 @@ impl RegistryState {
     /// True if a Redpanda record takes effect. Every Redpanda node writes to the topic, and a record takes effect only
     /// if it got the offset that its writer expected. In a copy of the topic the offsets differ, so there the first
     /// record with a given sequence wins.
-    fn has_won(&mut self, sequence: Offset, offset: Offset) -> bool {
+    fn wins_sequence(&mut self, sequence: Offset, offset: Offset) -> bool {
         let is_next = |(last, was_in_place): (Offset, bool)| sequence > last && (sequence > offset || !was_in_place);
-        let has_won = sequence == offset || self.last_sequence.is_none_or(is_next);
-        if has_won {
+        let wins_sequence = sequence == offset || self.last_sequence.is_none_or(is_next);
+        if wins_sequence {
             self.last_sequence = Some((sequence, sequence == offset));
         }
-        has_won
+        wins_sequence
     }
 
     fn put(&mut self, mut new: SchemaVersion) -> Result<(), String> {
-        let context = self.note_id(context_of(&new.subject), new.id);
+        let context = self.record_id(context_of(&new.subject), new.id);
         if let Some(holder) = self.with_id(&context, new.id).next() {
             if holder.content.schema != new.content.schema {
                 return Err(format!(
@@ -195,7 +195,7 @@ impl RegistryState {
         let sibling = self.versions(&new.subject).next().map(|one| one.subject.clone());
         self.subject_count += usize::from(sibling.is_none());
         new.subject = sibling.unwrap_or(new.subject);
-        self.note_context(&context);
+        self.record_context(&context);
         let RegistryEntrySize { bytes, overhead_bytes } = self.own_bytes(&new);
         self.bytes += bytes;
         self.overhead_bytes += overhead_bytes;
@@ -203,7 +203,7 @@ impl RegistryState {
         let new = Arc::new(new);
         self.by_id.insert((context.clone(), new.id, new.is_deleted, place.clone()), new.clone());
         self.by_guid.insert((new.guid, context, place.clone()), new.clone());
-        self.referrers.extend(referred(&new).map(|target| ((target, place.clone()), new.clone())));
+        self.referrers.extend(referenced_versions(&new).map(|target| ((target, place.clone()), new.clone())));
         self.versions.insert(place, new);
         Ok(())
     }
@@ -213,7 +213,7 @@ impl RegistryState {
         let context: Arc<str> = context_of(&old.subject).into();
         self.by_id.remove(&(context.clone(), old.id, old.is_deleted, place.clone()));
         self.by_guid.remove(&(old.guid, context, place.clone()));
-        referred(&old).for_each(|target| drop(self.referrers.remove(&(target, place.clone()))));
+        referenced_versions(&old).for_each(|target| drop(self.referrers.remove(&(target, place.clone()))));
         self.subject_count -= usize::from(!self.has_subject(&old.subject, true));
         let RegistryEntrySize { bytes, overhead_bytes } = self.own_bytes(&old);
         self.bytes = self.bytes.saturating_sub(bytes);
@@ -233,14 +233,14 @@ impl RegistryState {
     }
 
     /// Raises the context's highest ID to at least `id`, and returns the shared context name.
-    fn note_id(&mut self, context: &str, id: i32) -> Arc<str> {
+    fn record_id(&mut self, context: &str, id: i32) -> Arc<str> {
         let known = self.max_ids.get_key_value(context).map(|(context, max_id)| (context.clone(), *max_id));
         let (context, highest) = known.unwrap_or_else(|| (context.into(), (0, -1)));
         self.max_ids.insert(context.clone(), if id > highest.0 { (id, self.epoch) } else { highest });
         context
     }
 
-    fn note_context(&mut self, context: &str) {
+    fn record_context(&mut self, context: &str) {
         if !context.is_empty() && !self.contexts.contains(context) {
             self.contexts.insert(context.to_owned());
         }
@@ -248,7 +248,7 @@ impl RegistryState {
 }
 
 /// The versions that a version references.
-fn referred(one: &SchemaVersion) -> impl Iterator<Item = Place> {
+fn referenced_versions(one: &SchemaVersion) -> impl Iterator<Item = Place> {
     one.content.references.iter().map(|to| (subject::beside(&one.subject, &to.subject).into(), to.version))
 }
 
@@ -270,7 +270,7 @@ impl RegistryState {
     }
 
     /// Rejects an addition that would exceed a limit, or the share of that limit that one principal may use.
-    pub(crate) fn check_room(
+    pub(crate) fn check_capacity(
         &self,
         owner: &str,
         versions: usize,
@@ -395,7 +395,7 @@ impl RegistryState {
     }
 
     /// The subject itself and, if it specifies no context, the subjects with the same name in the other contexts.
-    pub(crate) fn namesakes<'a>(&'a self, subject: &'a str) -> impl Iterator<Item = String> {
+    pub(crate) fn same_name_subjects<'a>(&'a self, subject: &'a str) -> impl Iterator<Item = String> {
         let others = self.contexts().take_while(|_| context_of(subject).is_empty());
         [""].into_iter().chain(others).map(move |context| format!("{context}{subject}"))
     }
@@ -413,14 +413,14 @@ impl RegistryState {
     }
 
     /// Resolves the subject's alias, if it has one, to the subject that requests are redirected to.
-    pub(crate) fn aliased(&self, subject: &str) -> String {
+    pub(crate) fn resolve_alias(&self, subject: &str) -> String {
         let alias = self.own_config(subject).and_then(|config| config.alias.as_deref());
         alias.filter(|alias| !alias.is_empty()).map_or_else(|| subject.to_owned(), |to| subject::beside(subject, to))
     }
 
     /// The subjects that have an alias.
     pub(crate) fn aliases(&self) -> impl Iterator<Item = &str> {
-        self.configs.keys().map(String::as_str).filter(|subject| self.aliased(subject) != *subject)
+        self.configs.keys().map(String::as_str).filter(|subject| self.resolve_alias(subject) != *subject)
     }
 
     pub(crate) fn own_mode(&self, scope: &str) -> Option<RegistryMode> {

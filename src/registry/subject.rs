@@ -93,7 +93,7 @@ impl SubjectPermissions {
     }
 
     /// Denies the request unless the caller has this permission. The check is reported to the audit log.
-    pub(crate) fn demand(&self, operation: Operation, subject: &str) -> Result<(), WebError> {
+    pub(crate) fn authorize(&self, operation: Operation, subject: &str) -> Result<(), WebError> {
         let Some(caller) = &self.0 else { return Ok(()) };
         if self.allow(operation, subject) {
             // Repeat the check for the audit log, which can also record allowed operations.

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::record::RawRecord;
-use crate::routes::respond_at_once;
+use crate::routes::respond_from_state;
 use crate::scope::RegistrySettings;
 use crate::state::RegistryState;
 use crate::worker::SchemaWorker;
@@ -27,7 +27,7 @@ impl RegistryStage {
         let bytes_max = 20_000;
         let settings = RegistrySettings {
             level,
-            modes_may_change: true,
+            mode_mutability: true,
             versions_max: 100,
             bytes_max,
             memory_bytes_max: usize::MAX,
@@ -58,7 +58,7 @@ impl RegistryStage {
     }
 
     fn request(&mut self, request: (&str, &str, &str)) -> Vec<String> {
-        let decision = match respond_at_once(&self.state, &mut self.worker, request) {
+        let decision = match respond_from_state(&self.state, &mut self.worker, request) {
             Ok(decision) => decision,
             Err(refused) => return vec![format!("{} {}", refused.code, refused.message)],
         };

@@ -17,21 +17,23 @@ use tokio::sync::watch;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{LeaderEpoch, Offset, TopicId};
 use ottla_base::sabotage;
-use ottla_client::{ClientError, CoordinatorType, Destination, KafkaClient, Refusal, RetryPolicy, Visible, text};
+use ottla_client::{
+    ClientError, CoordinatorType, Destination, IsolationLevel, KafkaClient, Refusal, RetryPolicy, text,
+};
 use ottla_image::{ClusterImage, PartitionRegistration};
 
 /// After this time a request has failed.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Replica IDs for ListOffsets: a consumer, and a debugging client, to which followers respond too.
 const CONSUMER: BrokerId = BrokerId(-1);
-const DEBUGGER: BrokerId = BrokerId(-2);
+const DEBUGGING_CONSUMER: BrokerId = BrokerId(-2);
 
-pub(crate) type ClientMaker = Arc<dyn Fn(&str) -> Option<KafkaClient> + Send + Sync>;
+pub(crate) type TopicClientFactory = Arc<dyn Fn(&str) -> Option<KafkaClient> + Send + Sync>;
 /// The topic's ID and leader epoch; `None` if the topic does not exist.
 type Leadership = Option<(TopicId, LeaderEpoch)>;
 
 pub(crate) struct TopicClient {
-    pub make: ClientMaker,
+    pub make: TopicClientFactory,
     pub id: &'static str,
     pub topic: String,
     pub images: watch::Receiver<Arc<ClusterImage>>,
@@ -69,7 +71,7 @@ impl TopicClient {
         let outside = if partition.replicas.len() > 2 * partition.isr.len() { &partition.elr[..] } else { &[] };
         let eligible = partition.isr.iter().chain(outside).filter(|id| Some(**id) != partition.leader);
         let witnesses = eligible.filter(|_| !sabotage::on(sabotage::DeposedLeaderBelieved));
-        let witnesses = witnesses.map(|id| (Destination::Node(*id), DEBUGGER));
+        let witnesses = witnesses.map(|id| (Destination::Node(*id), DEBUGGING_CONSUMER));
         let requested =
             [(Destination::Leader(&self.topic, 0), CONSUMER)].into_iter().chain(witnesses).collect::<Vec<_>>();
         let ends = self.call(|client| async move {
@@ -112,7 +114,7 @@ impl TopicClient {
         let latest = ListOffsetsPartition::default().with_timestamp(-1).with_current_leader_epoch(epoch);
         let requested = ListOffsetsTopic::default().with_name(text(&self.topic).into()).with_partitions(vec![latest]);
         let request = ListOffsetsRequest::default().with_replica_id(by).with_topics(vec![requested]);
-        let request = request.with_isolation_level(Visible::Committed as i8);
+        let request = request.with_isolation_level(IsolationLevel::Committed as i8);
         let listed = client.call(to, 5..=9, &request, |response| {
             let found = response.topics.iter().flat_map(|topic| &topic.partitions).next();
             let found = found.ok_or_else(|| Refusal::missing(&self.topic))?;

@@ -20,13 +20,13 @@ use crate::{Framed, SchemaRef};
 use ottla_base::env::BoxFuture;
 use ottla_base::error::ErrorCode;
 use ottla_config::SubjectStrategy;
-use ottla_records::{BatchHeader, Codec, ProduceRefused, Record, RecordChoice, visit_records};
+use ottla_records::{BatchHeader, BatchRecordSelection, Codec, ProduceRejected, Record, visit_records};
 use ottla_schemas::SchemaType;
 
 /// A larger batch is not read on its connection's thread.
 const INLINE_BYTES_MAX: usize = 128 << 10;
 /// The maximum number of records that a rejection lists.
-const FAULTS_MAX: usize = 100;
+const RECORD_ERRORS_MAX: usize = 100;
 const PARTS: [&str; 2] = ["key", "value"];
 
 /// One batch, and the validation that its topic requires.
@@ -38,7 +38,7 @@ struct BatchCheck {
 }
 
 /// Cached validation results, keyed by part (0 for the key, 1 for the value), schema and message indexes.
-type Verdicts = BTreeMap<(usize, SchemaRef, Vec<i32>), Result<(), String>>;
+type SchemaValidationCache = BTreeMap<(usize, SchemaRef, Vec<i32>), Result<(), String>>;
 
 impl SchemaRegistry {
     /// Validates a batch. The batch must already have passed the format checks, so that it decodes within the topic's
@@ -48,30 +48,31 @@ impl SchemaRegistry {
         topic: String,
         strategies: [Option<SubjectStrategy>; 2],
         batch: Bytes,
-    ) -> BoxFuture<'static, Result<(), ProduceRefused>> {
+    ) -> BoxFuture<'static, Result<(), ProduceRejected>> {
         Box::pin(self.clone().check(Arc::new(BatchCheck { topic, strategies, batch })))
     }
 
-    async fn check(self, check: Arc<BatchCheck>) -> Result<(), ProduceRefused> {
+    async fn check(self, check: Arc<BatchCheck>) -> Result<(), ProduceRejected> {
         if let Some(state) = self.0.follower.loaded()
             && self.faults(&check, state).await?.is_empty()
         {
             return Ok(());
         }
-        let unavailable = |message| ProduceRefused { code: ErrorCode::NotEnoughReplicas, message, records: Vec::new() };
+        let unavailable =
+            |message| ProduceRejected { code: ErrorCode::NotEnoughReplicas, message, records: Vec::new() };
         let state = self.caught_up().await.map_err(|why| unavailable(why.message))?;
         let records = self.faults(&check, state).await?;
         let Some((_, first)) = records.first() else { return Ok(()) };
-        self.0.refused_records.fetch_add(records.len() as u64, Ordering::Relaxed);
+        self.0.rejected_records.fetch_add(records.len() as u64, Ordering::Relaxed);
         let message = format!("Records were rejected by schema validation. {}", first.as_deref().unwrap_or_default());
-        Err(ProduceRefused { code: ErrorCode::InvalidRecord, message, records })
+        Err(ProduceRejected { code: ErrorCode::InvalidRecord, message, records })
     }
 
     async fn faults(
         &self,
         check: &Arc<BatchCheck>,
         state: Arc<RegistryState>,
-    ) -> Result<Vec<(i32, Option<String>)>, ProduceRefused> {
+    ) -> Result<Vec<(i32, Option<String>)>, ProduceRejected> {
         let is_plain = BatchHeader::parse(&check.batch).is_ok_and(|header| header.codec() == Ok(Codec::None));
         let parses = check.strategies.iter().flatten().any(|strategy| *strategy != SubjectStrategy::Topic);
         let faults = |worker: Option<SchemaWorker>| {
@@ -93,17 +94,17 @@ impl SchemaRegistry {
 
 impl BatchCheck {
     /// The invalid records, by their index in the batch.
-    fn faults(&self, names: &mut NameSource<'_>) -> Result<Vec<(i32, Option<String>)>, ProduceRefused> {
+    fn faults(&self, names: &mut NameSource<'_>) -> Result<Vec<(i32, Option<String>)>, ProduceRejected> {
         let mut faults = Vec::new();
-        let mut verdicts = Verdicts::new();
+        let mut verdicts = SchemaValidationCache::new();
         let mut index = 0;
-        visit_records(&self.batch, &RecordChoice::since(i64::MIN), |record| {
+        visit_records(&self.batch, &BatchRecordSelection::since(i64::MIN), |record| {
             let checked = |part: usize| self.check(names, &mut verdicts, &record, part).map_err(|why| (part, why));
             if let Err((part, why)) = (0..2).try_for_each(checked) {
                 faults.push((index, Some(format!("The {} of record {index} is invalid: {why}", PARTS[part]))));
             }
             index += 1;
-            if faults.len() < FAULTS_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            if faults.len() < RECORD_ERRORS_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
         Ok(faults)
     }
@@ -111,7 +112,7 @@ impl BatchCheck {
     fn check(
         &self,
         names: &mut NameSource<'_>,
-        verdicts: &mut Verdicts,
+        verdicts: &mut SchemaValidationCache,
         record: &Record,
         part: usize,
     ) -> Result<(), String> {
@@ -138,7 +139,7 @@ impl BatchCheck {
                 SubjectStrategy::Record => names.record_name(one, indexes)?,
                 SubjectStrategy::TopicRecord => format!("{}-{}", self.topic, names.record_name(one, indexes)?),
             };
-            let target = state.aliased(&subject);
+            let target = state.resolve_alias(&subject);
             let is_there = match *schema {
                 SchemaRef::Id(id) => state.with_id_in(&target, id).is_some(),
                 SchemaRef::Guid(guid) => state.with_guid_in(&target, guid).next().is_some(),

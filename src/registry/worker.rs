@@ -14,7 +14,7 @@ use crate::content::{Guid, SchemaContent, SchemaVersion};
 use crate::errors;
 use crate::state::{RegistryState, Stored};
 use crate::subject;
-use ottla_schemas::{ParsedSchema, RecordCodec, Referenced, SchemaError, Strictness, WorkBudget};
+use ottla_schemas::{ParsedSchema, RecordCodec, ReferencedSchema, SchemaError, Strictness, WorkBudget};
 use ottla_web::WebError;
 
 /// The maximum number and total size of the schemas that one schema references, directly or indirectly.
@@ -37,7 +37,7 @@ pub(crate) struct LinkedSchema {
 pub(crate) struct ParsedSchemas {
     /// Keyed by [`LinkedSchema::key`]. Each entry has the time of its last use and its weight.
     entries: BTreeMap<Vec<usize>, (Arc<CachedSchema>, u64, usize)>,
-    by_use: BTreeMap<u64, Vec<usize>>,
+    lru_order: BTreeMap<u64, Vec<usize>>,
     uses: u64,
     weight: usize,
 }
@@ -105,8 +105,8 @@ impl ParsedSchemas {
     fn find(&mut self, key: &[usize]) -> Option<Arc<CachedSchema>> {
         let (found, used, _) = self.entries.get_mut(key)?;
         self.uses += 1;
-        let key = self.by_use.remove(&std::mem::replace(used, self.uses))?;
-        self.by_use.insert(self.uses, key);
+        let key = self.lru_order.remove(&std::mem::replace(used, self.uses))?;
+        self.lru_order.insert(self.uses, key);
         Some(Arc::clone(found))
     }
 
@@ -116,13 +116,13 @@ impl ParsedSchemas {
         let mut added = usize::try_from(steps).unwrap_or(usize::MAX).min(CACHED_WEIGHT_MAX);
         if self.find(&key).is_none() {
             self.uses += 1;
-            self.by_use.insert(self.uses, key.clone());
+            self.lru_order.insert(self.uses, key.clone());
             added += new.linked.bytes();
         }
         self.entries.entry(key).or_insert_with(|| (Arc::clone(new), self.uses, 0)).2 += added;
         self.weight += added;
         while self.weight > CACHED_WEIGHT_MAX && self.entries.len() > CACHED_MIN {
-            let oldest = self.by_use.pop_first().and_then(|(_, key)| self.entries.remove(&key));
+            let oldest = self.lru_order.pop_first().and_then(|(_, key)| self.entries.remove(&key));
             self.weight -= oldest.map_or(0, |(.., weight)| weight);
         }
     }
@@ -148,8 +148,9 @@ impl SchemaWorker {
     pub(crate) fn parse(&mut self, linked: &LinkedSchema, strictness: Strictness) -> Result<ParsedSchema, WebError> {
         let schema_type = linked.content.known_type()?;
         let text = &linked.content.schema;
-        let referenced = linked.referenced.iter().map(|(name, one)| Referenced { name, text: &one.content.schema });
-        let referenced: Vec<Referenced<'_>> = referenced.collect();
+        let referenced =
+            linked.referenced.iter().map(|(name, one)| ReferencedSchema { name, text: &one.content.schema });
+        let referenced: Vec<ReferencedSchema<'_>> = referenced.collect();
         self.run(|budget| ParsedSchema::parse(schema_type, text, &referenced, strictness, budget))
     }
 

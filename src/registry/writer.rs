@@ -21,7 +21,7 @@ use crate::topic_client::{REQUEST_TIMEOUT, TopicClient};
 use crate::worker::SchemaWorker;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, WallMillis, internal_topics};
-use ottla_client::{ClientError, KafkaClient, TopicPlan, Visible};
+use ottla_client::{ClientError, IsolationLevel, KafkaClient, TopicPlan};
 use ottla_records::restored::{self, RestoredBatch};
 use ottla_records::{BatchBuilder, BatchHeader};
 use ottla_web::WebError;
@@ -256,8 +256,9 @@ impl WriteRounds {
 
     /// True if the log has this batch at offset `at`; `None` if the leader does not report it either way.
     async fn is_stored(&self, batch: &RestoredBatch, at: Offset) -> Option<bool> {
-        let fetch =
-            |client: KafkaClient| async move { client.fetch(&self.follower.topic, 0, at, Visible::Everything).await };
+        let fetch = |client: KafkaClient| async move {
+            client.fetch(&self.follower.topic, 0, at, IsolationLevel::Everything).await
+        };
         let fetched = self.client.call(fetch).await.ok()??;
         let first = BatchHeader::parse(&fetched.records).ok()?;
         Some(first.base_offset == at && first.crc == batch.header.crc)

@@ -24,7 +24,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// How long an idle instance survives after its authentication has expired, so that its client can return with a new
 /// token.
-const LOGIN_GRACE: Duration = Duration::from_secs(10);
+const AUTH_EXPIRY_GRACE: Duration = Duration::from_secs(10);
 const MEMORY_BYTES_MIN: usize = 16 << 20;
 const MEMORY_BYTES_MAX: usize = 256 << 20;
 /// The memory pool's size divided by this value is the number of reads that may be active at once.
@@ -52,7 +52,7 @@ pub(crate) struct RestInstances {
     /// One permit for each byte.
     pub(crate) memory: Arc<Semaphore>,
     /// One permit for each read that is converting records to JSON, or whose response does not fit into `memory`.
-    pub(crate) at_work: FairPool,
+    pub(crate) work_permits: FairPool,
     /// One for each instance.
     slots: FairPool,
     table: Arc<Mutex<InstanceTable>>,
@@ -68,7 +68,7 @@ pub(crate) struct InstanceKey {
 
 /// The settings that control how an instance responds to reads.
 #[derive(Clone, Copy)]
-pub(crate) struct ReadHabits {
+pub(crate) struct InstanceReadSettings {
     pub format: EmbeddedFormat,
     /// `fetch.min.bytes`: a read returns early once it has more than this. With `None`, it waits for its whole timeout.
     pub bytes_min: Option<usize>,
@@ -77,11 +77,11 @@ pub(crate) struct ReadHabits {
 }
 
 pub(crate) struct RestInstance {
-    pub habits: ReadHabits,
+    pub habits: InstanceReadSettings,
     /// Reserved for the compiled pattern of its last subscription.
     pub subscription_memory: Mutex<Option<FairPermit>>,
     consumer: Arc<tokio::sync::Mutex<GroupConsumer>>,
-    used_at: Mutex<Instant>,
+    last_used: Mutex<Instant>,
     /// The caller of the most recent request.
     caller: Mutex<Caller>,
     has_ended: watch::Sender<bool>,
@@ -89,7 +89,7 @@ pub(crate) struct RestInstance {
 }
 
 /// Exclusive access to an instance's consumer for one request.
-pub(crate) struct InstanceTurn {
+pub(crate) struct RestInstanceGuard {
     pub consumer: OwnedMutexGuard<GroupConsumer>,
     instance: Arc<RestInstance>,
     env: Env,
@@ -99,7 +99,7 @@ pub(crate) struct InstanceTurn {
 struct InstanceTable {
     instances: BTreeMap<InstanceKey, Arc<RestInstance>>,
     /// True while a task is checking for idle instances. The task runs as long as any instance exists.
-    is_swept: bool,
+    has_sweeper: bool,
     has_stopped: bool,
 }
 
@@ -109,9 +109,9 @@ impl RestInstances {
         let memory = Arc::new(Semaphore::new(bytes));
         let table = Arc::default();
         let consumed_records = AtomicU64::new(0);
-        let at_work = FairPool::new(bytes / WORK_BYTES);
+        let work_permits = FairPool::new(bytes / WORK_BYTES);
         let slots = FairPool::new(settings.instances_max);
-        RestInstances { env: env.clone(), settings, memory, at_work, slots, table, consumed_records }
+        RestInstances { env: env.clone(), settings, memory, work_permits, slots, table, consumed_records }
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -133,7 +133,7 @@ impl RestInstances {
         &self,
         key: InstanceKey,
         caller: &Caller,
-        habits: ReadHabits,
+        habits: InstanceReadSettings,
         consumer: GroupConsumer,
     ) -> Result<(), WebError> {
         let mut table = self.table.lock();
@@ -156,18 +156,18 @@ impl RestInstances {
             )
         })?;
         let consumer = Arc::new(consumer.into());
-        let used_at = Mutex::new(self.env.now());
+        let last_used = Mutex::new(self.env.now());
         let instance = RestInstance {
             habits,
             subscription_memory: Mutex::default(),
             consumer,
-            used_at,
+            last_used,
             caller: Mutex::new(caller.clone()),
             has_ended: watch::Sender::new(false),
             slot: slot.into(),
         };
         table.instances.insert(key, Arc::new(instance));
-        if !std::mem::replace(&mut table.is_swept, true) {
+        if !std::mem::replace(&mut table.has_sweeper, true) {
             self.env.spawn(sweep(self.env.clone(), Arc::clone(&self.table), self.settings.instance_timeout));
         }
         Ok(())
@@ -176,7 +176,7 @@ impl RestInstances {
     pub(crate) fn find(&self, key: &InstanceKey, caller: &Caller) -> Result<Arc<RestInstance>, WebError> {
         let table = self.table.lock();
         let instance = table.instances.get(key).ok_or_else(not_found)?;
-        (*instance.used_at.lock(), *instance.caller.lock()) = (self.env.now(), caller.clone());
+        (*instance.last_used.lock(), *instance.caller.lock()) = (self.env.now(), caller.clone());
         Ok(Arc::clone(instance))
     }
 
@@ -190,12 +190,12 @@ impl RestInstances {
 
 impl RestInstance {
     /// Acquires the consumer, after waiting for earlier requests to finish.
-    pub async fn turn(self: &Arc<Self>, env: &Env) -> Result<InstanceTurn, WebError> {
+    pub async fn turn(self: &Arc<Self>, env: &Env) -> Result<RestInstanceGuard, WebError> {
         let consumer = Arc::clone(&self.consumer).lock_owned().await;
         if *self.has_ended.borrow() {
             return Err(not_found());
         }
-        Ok(InstanceTurn { consumer, instance: Arc::clone(self), env: env.clone() })
+        Ok(RestInstanceGuard { consumer, instance: Arc::clone(self), env: env.clone() })
     }
 
     /// Completes when the instance starts closing, and returns the error for a read that this interrupts.
@@ -211,18 +211,18 @@ impl RestInstance {
     }
 }
 
-impl Drop for InstanceTurn {
+impl Drop for RestInstanceGuard {
     fn drop(&mut self) {
-        *self.instance.used_at.lock() = self.env.now();
+        *self.instance.last_used.lock() = self.env.now();
     }
 }
 
 async fn sweep(env: Env, table: Arc<Mutex<InstanceTable>>, timeout: Duration) {
     loop {
         env.sleep(SWEEP_INTERVAL).await;
-        let idle_for = |instance: &RestInstance| env.now() - *instance.used_at.lock();
+        let idle_for = |instance: &RestInstance| env.now() - *instance.last_used.lock();
         let quiet = |(key, it): (&InstanceKey, &Arc<RestInstance>)| {
-            (idle_for(it) >= LOGIN_GRACE).then(|| (key.clone(), it.caller.lock().clone()))
+            (idle_for(it) >= AUTH_EXPIRY_GRACE).then(|| (key.clone(), it.caller.lock().clone()))
         };
         let callers = Vec::from_iter(table.lock().instances.iter().filter_map(quiet));
         let mut logged_out = BTreeSet::new();
@@ -231,7 +231,7 @@ async fn sweep(env: Env, table: Arc<Mutex<InstanceTable>>, timeout: Duration) {
         }
         let mut table = table.lock();
         table.instances.retain(|key, instance| {
-            let timeout = if logged_out.contains(key) { timeout.min(LOGIN_GRACE) } else { timeout };
+            let timeout = if logged_out.contains(key) { timeout.min(AUTH_EXPIRY_GRACE) } else { timeout };
             let is_idle = idle_for(instance) >= timeout && instance.consumer.try_lock().is_ok();
             if is_idle {
                 tracing::info!(
@@ -244,7 +244,7 @@ async fn sweep(env: Env, table: Arc<Mutex<InstanceTable>>, timeout: Duration) {
             !is_idle
         });
         if table.instances.is_empty() {
-            table.is_swept = false;
+            table.has_sweeper = false;
             return;
         }
     }

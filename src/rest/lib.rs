@@ -24,4 +24,4 @@ mod v2;
 mod v3;
 
 pub use instances::RestSettings;
-pub use proxy::{RestFigures, RestProxy};
+pub use proxy::{RestProxy, RestProxyMetrics};

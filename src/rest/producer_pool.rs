@@ -14,24 +14,24 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-use ottla_client::{KafkaClient, ProducerNumbering};
+use ottla_client::{KafkaClient, ProducerSequencer};
 use ottla_web::Caller;
 
 /// The maximum number of idle producers, across all callers.
 const IDLE_MAX: usize = 1024;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 /// The maximum number of dedicated clients. Each may have a connection to every other broker.
-const OWN_CLIENTS_MAX: usize = 128;
+const DEDICATED_CLIENTS_MAX: usize = 128;
 
 pub(crate) struct ProducerPool {
     /// The idle producers, each with the time it was returned. The most recent is at the back.
-    idle: Mutex<VecDeque<(Instant, ProducerClients, ProducerNumbering)>>,
-    own_clients: Arc<Semaphore>,
+    idle: Mutex<VecDeque<(Instant, ProducerClients, ProducerSequencer)>>,
+    dedicated_clients: Arc<Semaphore>,
 }
 
 /// A producer that is borrowed from the pool for one call.
-pub(crate) struct LentProducer<'a> {
-    pub numbering: ProducerNumbering,
+pub(crate) struct PooledProducer<'a> {
+    pub numbering: ProducerSequencer,
     clients: ProducerClients,
     pool: &'a ProducerPool,
 }
@@ -45,13 +45,13 @@ struct ProducerClients {
 
 impl Default for ProducerPool {
     fn default() -> ProducerPool {
-        ProducerPool { idle: Mutex::default(), own_clients: Arc::new(Semaphore::new(OWN_CLIENTS_MAX)) }
+        ProducerPool { idle: Mutex::default(), dedicated_clients: Arc::new(Semaphore::new(DEDICATED_CLIENTS_MAX)) }
     }
 }
 
 impl ProducerPool {
     /// The idle producer that the caller used last, or a new one.
-    pub fn lend(&self, caller: &Caller) -> LentProducer<'_> {
+    pub fn acquire(&self, caller: &Caller) -> PooledProducer<'_> {
         let shared = caller.client();
         let found = {
             let mut idle = self.idle.lock();
@@ -63,20 +63,20 @@ impl ProducerPool {
         };
         let (own, numbering) = found.map(|(_, clients, numbering)| (clients.own, numbering)).unwrap_or_default();
         let own = own.or_else(|| {
-            let permit = Arc::clone(&self.own_clients).try_acquire_owned().ok()?;
+            let permit = Arc::clone(&self.dedicated_clients).try_acquire_owned().ok()?;
             Some(Arc::new((caller.own_client(caller.client_id()), permit)))
         });
-        LentProducer { numbering, clients: ProducerClients { shared, own }, pool: self }
+        PooledProducer { numbering, clients: ProducerClients { shared, own }, pool: self }
     }
 }
 
-impl LentProducer<'_> {
+impl PooledProducer<'_> {
     pub fn client(&self) -> &KafkaClient {
         self.clients.own.as_ref().map_or(&self.clients.shared, |own| &own.0)
     }
 }
 
-impl Drop for LentProducer<'_> {
+impl Drop for PooledProducer<'_> {
     fn drop(&mut self) {
         let mut idle = self.pool.idle.lock();
         if idle.len() >= IDLE_MAX {

@@ -20,7 +20,7 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
 use ottla_client::{
     AcknowledgedBatch, ClientError, Destination, KafkaClient, Refusal, RetryPolicy, check_auto_created,
-    is_fault_of_records, partition_of, text,
+    is_record_error, partition_of, text,
 };
 use ottla_records::{BatchBuilder, Header};
 use ottla_web::{Caller, WebError};
@@ -62,7 +62,7 @@ pub(crate) struct StoredRecord {
 pub(crate) struct ProxyProducers {
     pool: ProducerPool,
     /// Counts the runs of records without a key, to assign them to partitions round-robin.
-    turns: AtomicU64,
+    round_robin: AtomicU64,
     pub produced_records: AtomicU64,
     pub failed_records: AtomicU64,
 }
@@ -94,14 +94,14 @@ impl ProxyProducers {
         topic: &str,
         records: Vec<ProxyRecord>,
     ) -> Result<Vec<Result<StoredRecord, WebError>>, WebError> {
-        let mut producer = self.pool.lend(caller);
+        let mut producer = self.pool.acquire(caller);
         let client = producer.client().with_retries(RETRIES);
         let count = records.len() as u64;
         let partitions = partitions_of(&client, topic).await.inspect_err(|_| {
             self.failed_records.fetch_add(count, Ordering::Relaxed);
         })?;
         let mut delivery = RecordDelivery::new(records, client.env().wall_ms());
-        delivery.place(topic, &partitions, || self.turns.fetch_add(1, Ordering::Relaxed));
+        delivery.place(topic, &partitions, || self.round_robin.fetch_add(1, Ordering::Relaxed));
         while !delivery.backlogs.is_empty() {
             let batches = delivery.next_round();
             match producer.numbering.send(&client, topic, &batches).await {
@@ -195,13 +195,13 @@ impl RecordDelivery {
                 }
                 backlog.records_max = backlog.records_max.saturating_mul(2);
             }
-            Err(error) if records > 1 && is_fault_of_records(error.code()) => match error.code() {
+            Err(error) if records > 1 && is_record_error(error.code()) => match error.code() {
                 ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => backlog.bytes_max = bytes / 2,
                 _ => backlog.records_max = records / 2,
             },
             Err(error) => {
                 // Any other error would affect the next batch too, possibly after an equally long wait.
-                let failed = if is_fault_of_records(error.code()) { records } else { backlog.places.len() };
+                let failed = if is_record_error(error.code()) { records } else { backlog.places.len() };
                 let error = kafka_error(error);
                 backlog.places.drain(..failed).for_each(|place| self.outcomes[place] = Some(Err(error.clone())));
                 // The next record may be invalid too. Each batch that is stored doubles the record limit again.

@@ -14,7 +14,7 @@ const INLINE_BYTES_MAX: usize = 32 << 10;
 
 /// The proxy's current instance count, and its record counters since startup.
 #[derive(Clone, Copy, Default, Debug)]
-pub struct RestFigures {
+pub struct RestProxyMetrics {
     pub instances: u64,
     pub produced_records: u64,
     pub failed_records: u64,
@@ -37,8 +37,8 @@ impl RestProxy {
         Arc::new(RestProxy { env: env.clone(), cluster_id, registry, producers, instances })
     }
 
-    pub fn figures(&self) -> RestFigures {
-        RestFigures {
+    pub fn figures(&self) -> RestProxyMetrics {
+        RestProxyMetrics {
             instances: self.instances.count() as u64,
             produced_records: self.producers.produced_records.load(Ordering::Relaxed),
             failed_records: self.producers.failed_records.load(Ordering::Relaxed),

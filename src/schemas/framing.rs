@@ -37,7 +37,7 @@ impl<'a> Framed<'a> {
     }
 
     /// False if the data may begin with a schema ID only by chance, as a 64-bit number or random bytes do.
-    pub fn is_deliberate(&self) -> bool {
+    pub fn is_unambiguous(&self) -> bool {
         self.bare.is_some() || matches!(self.schema, SchemaRef::Id(1..)) && self.rest.len() != 3
     }
 

@@ -9,7 +9,7 @@
 //!
 //! Invariants:
 //! * All code is pure. Processing a schema never opens a file or a connection: every reference resolves to one of its
-//!   [`Referenced`] texts or to a built-in schema.
+//!   [`ReferencedSchema`] texts or to a built-in schema.
 //! * A [`WorkBudget`] limits steps and recursion depth, so the same input is rejected in every run.
 //! * Functions that take a budget need a stack of [`STACK_BYTES`].
 //!
@@ -29,4 +29,4 @@ pub use avro::ignored_decimals;
 pub use budget::{STACK_BYTES, WorkBudget};
 pub use framing::{Framed, SchemaRef};
 pub use parsed::{ParsedSchema, RecordCodec};
-pub use terms::{ComparisonPolicy, Incompatibility, JsonStyle, Referenced, SchemaError, SchemaType, Strictness};
+pub use terms::{ComparisonPolicy, Incompatibility, JsonStyle, ReferencedSchema, SchemaError, SchemaType, Strictness};

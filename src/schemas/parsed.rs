@@ -7,7 +7,9 @@ use crate::budget::WorkBudget;
 use crate::json::Json;
 use crate::json_schema::{JsonCodec, JsonSchema};
 use crate::protobuf::{ProtobufCodec, ProtobufSchema};
-use crate::terms::{ComparisonPolicy, Incompatibility, JsonStyle, Referenced, SchemaError, SchemaType, Strictness};
+use crate::terms::{
+    ComparisonPolicy, Incompatibility, JsonStyle, ReferencedSchema, SchemaError, SchemaType, Strictness,
+};
 
 /// A parsed schema with everything that it references. Cheap to clone.
 #[derive(Clone)]
@@ -46,7 +48,7 @@ impl ParsedSchema {
     pub fn parse(
         schema_type: SchemaType,
         text: &str,
-        references: &[Referenced<'_>],
+        references: &[ReferencedSchema<'_>],
         strictness: Strictness,
         budget: &mut WorkBudget,
     ) -> Result<ParsedSchema, SchemaError> {

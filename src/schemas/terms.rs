@@ -35,7 +35,7 @@ impl SchemaType {
 /// A schema that another one references, directly or indirectly. In a list of these, each name occurs once, and a
 /// schema comes after those that it references, unless they form a cycle.
 #[derive(Clone, Copy, Debug)]
-pub struct Referenced<'a> {
+pub struct ReferencedSchema<'a> {
     /// Avro's full name of a type, Protobuf's import path, or JSON Schema's `$ref`.
     pub name: &'a str,
     pub text: &'a str,

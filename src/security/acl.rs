@@ -300,7 +300,7 @@ pub fn covers(host: &str, address: IpAddr) -> bool {
 
 /// An operation that an API requires on every resource of a type that a request names.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Requirement {
+pub struct AclRequirement {
     pub operation: Operation,
     pub resource_type: ResourceType,
     /// An operation on the cluster resource that is accepted instead.
@@ -309,14 +309,14 @@ pub struct Requirement {
 
 impl Operation {
     /// Requires this operation on resources of a type.
-    pub const fn on(self, resource_type: ResourceType) -> Requirement {
-        Requirement { operation: self, resource_type, or_on_cluster: None }
+    pub const fn on(self, resource_type: ResourceType) -> AclRequirement {
+        AclRequirement { operation: self, resource_type, or_on_cluster: None }
     }
 }
 
-impl Requirement {
+impl AclRequirement {
     /// Also accepts `operation` on the cluster resource as an alternative.
-    pub const fn or_on_cluster(mut self, operation: Operation) -> Requirement {
+    pub const fn or_on_cluster(mut self, operation: Operation) -> AclRequirement {
         self.or_on_cluster = Some(operation);
         self
     }

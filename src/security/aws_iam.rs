@@ -17,7 +17,7 @@ const SERVICE: &str = "kafka-cluster";
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const USER_AGENT: &str = concat!("ottla/", env!("CARGO_PKG_VERSION"));
 /// The options of AWS's login module that do not select credentials.
-const IDLE_OPTIONS: [&str; 3] = ["awsDebugCreds", "awsMaxRetries", "awsMaxBackOffTimeMs"];
+const IGNORED_OPTIONS: [&str; 3] = ["awsDebugCreds", "awsMaxRetries", "awsMaxBackOffTimeMs"];
 
 /// How the signed request is sent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -69,7 +69,7 @@ impl IamMechanism {
 }
 
 /// The client properties without the SASL settings if they select IAM; otherwise unchanged.
-pub fn without_login(values: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+pub fn without_iam_sasl(values: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let mut values = values.clone();
     if IamMechanism::of(&values).is_some() {
         values.retain(|key, _| !key.starts_with("sasl."));
@@ -82,7 +82,7 @@ pub fn without_login(values: &BTreeMap<String, String>) -> BTreeMap<String, Stri
 pub fn check_login_options(values: &BTreeMap<String, String>) -> Result<(), String> {
     let Some(text) = values.get("sasl.jaas.config") else { return Ok(()) };
     let names = jaas::option_names(text).map_err(|why| format!("sasl.jaas.config: {why}"))?;
-    match names.iter().find(|name| !IDLE_OPTIONS.contains(&name.as_str())) {
+    match names.iter().find(|name| !IGNORED_OPTIONS.contains(&name.as_str())) {
         Some(name) => {
             Err(format!("sasl.jaas.config: option {name} is not supported; use sasl.aws.credentials instead"))
         }
@@ -97,7 +97,7 @@ pub fn region_of(host: &str) -> Option<&str> {
 }
 
 /// True for a host name that can only belong to Amazon MSK.
-pub fn is_of_msk(host: &str) -> bool {
+pub fn is_msk_host(host: &str) -> bool {
     let service = region_of(host).and_then(|region| host.rsplit('.').skip_while(|label| *label != region).nth(1));
     matches!(service, Some("kafka" | "kafka-serverless"))
 }
@@ -151,6 +151,6 @@ mod tests {
         assert_eq!(["kafka.example.com", "s3.amazonaws.com", "a.s3.amazonaws.com"].map(region_of), [None; 3]);
         let hosts =
             ["b-1.x.c2.kafka.us-east-1.amazonaws.com", "x.kafka.s3.us-east-1.amazonaws.com", "kafka.a-b.example"];
-        assert_eq!(hosts.map(is_of_msk), [true, false, false]);
+        assert_eq!(hosts.map(is_msk_host), [true, false, false]);
     }
 }

@@ -20,7 +20,7 @@ use ottla_config::trim;
 const END: char = '\u{1}';
 
 /// A client's response to the rejection of its token.
-pub const ACKNOWLEDGED: &[u8] = b"\x01";
+pub const ERROR_ACK: &[u8] = b"\x01";
 
 /// The rules for validating a token.
 #[derive(Clone, Debug)]
@@ -42,7 +42,7 @@ pub struct TokenRules {
 
 /// The identity and expiry time from a valid token.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct TokenHolder {
+pub struct TokenIdentity {
     pub user: String,
     pub groups: Vec<String>,
     /// Milliseconds since 1970.
@@ -64,7 +64,12 @@ enum TokenKind {
 
 /// Validates an OIDC ID token that the provider issued to `client_id`, and returns its holder. The error is for the
 /// log.
-pub fn id_token_holder(rules: &TokenRules, token: &str, client_id: &str, now_ms: i64) -> Result<TokenHolder, String> {
+pub fn validate_id_token(
+    rules: &TokenRules,
+    token: &str,
+    client_id: &str,
+    now_ms: i64,
+) -> Result<TokenIdentity, String> {
     let rules = TokenRules { audiences: vec![client_id.into()], ..rules.clone() };
     rules.check(token, now_ms, TokenKind::Id).map_err(|refusal| refusal.why)
 }
@@ -88,11 +93,11 @@ fn words(claim: &Value) -> Vec<&str> {
 
 impl TokenRules {
     /// Validates a token that was presented outside SASL, and returns its holder. The error is for the log.
-    pub fn holder(&self, token: &str, now_ms: i64) -> Result<TokenHolder, String> {
+    pub fn holder(&self, token: &str, now_ms: i64) -> Result<TokenIdentity, String> {
         self.check(token, now_ms, TokenKind::Access).map_err(|refusal| refusal.why)
     }
 
-    fn check(&self, token: &str, now_ms: i64, kind: TokenKind) -> Result<TokenHolder, TokenRefusal> {
+    fn check(&self, token: &str, now_ms: i64, kind: TokenKind) -> Result<TokenIdentity, TokenRefusal> {
         let parts: Vec<&str> = token.splitn(4, '.').collect();
         let &[head, claims, signature] = parts.as_slice() else {
             return Err(invalid("the token is not a three-part JWT"));
@@ -121,7 +126,7 @@ impl TokenRules {
         self.check_claims(&claims, now_ms, kind)
     }
 
-    fn check_claims(&self, claims: &Value, now_ms: i64, kind: TokenKind) -> Result<TokenHolder, TokenRefusal> {
+    fn check_claims(&self, claims: &Value, now_ms: i64, kind: TokenKind) -> Result<TokenIdentity, TokenRefusal> {
         let expires_ms = time_ms(claims, "exp").ok_or_else(|| invalid("the token has no valid exp claim"))?;
         if now_ms >= expires_ms.saturating_add(self.skew_ms) {
             return Err(invalid("the token has expired"));
@@ -129,7 +134,7 @@ impl TokenRules {
         // Strimzi's validator checks neither iat nor nbf.
         let strimzi = self.keys.as_ref().and_then(|keys| keys.strimzi.as_ref());
         if strimzi.is_none() {
-            self.check_start(claims, now_ms)?;
+            self.check_not_before(claims, now_ms)?;
         }
         if self.issuer.is_some() && claims["iss"].as_str() != self.issuer.as_deref() {
             return Err(invalid("the token's issuer does not match the expected issuer"));
@@ -157,10 +162,10 @@ impl TokenRules {
         };
         let groups =
             self.groups_claim.as_ref().map_or(Ok(Vec::new()), |claim| claim.groups(claims)).map_err(invalid)?;
-        Ok(TokenHolder { user, groups, expires_ms })
+        Ok(TokenIdentity { user, groups, expires_ms })
     }
 
-    fn check_start(&self, claims: &Value, now_ms: i64) -> Result<(), TokenRefusal> {
+    fn check_not_before(&self, claims: &Value, now_ms: i64) -> Result<(), TokenRefusal> {
         let time = |name: &str| time_ms(claims, name);
         if ["iat", "nbf"].iter().any(|name| !claims[name].is_null() && time(name).is_none_or(|millis| millis < 0)) {
             return Err(invalid("the token's iat or nbf claim is malformed"));
@@ -188,7 +193,7 @@ pub struct BearerServer {
 #[derive(PartialEq, Eq, Debug)]
 pub enum BearerStep {
     Continue(Vec<u8>),
-    Done(TokenHolder),
+    Done(TokenIdentity),
     /// Authentication failed. If `told` is `None`, the client gets a generic error message.
     Refused {
         why: String,
@@ -205,7 +210,7 @@ impl BearerServer {
     pub fn receive(&mut self, message: &[u8], now_ms: i64) -> BearerStep {
         if let Some((told, why)) = self.refused.take() {
             // As in Kafka, the error is repeated only to a client that acknowledges the rejection.
-            return BearerStep::Refused { why, told: (message == ACKNOWLEDGED).then_some(told) };
+            return BearerStep::Refused { why, told: (message == ERROR_ACK).then_some(told) };
         }
         let malformed = |why: &str| BearerStep::Refused { why: why.to_owned(), told: None };
         let Some((acts_as, token)) = std::str::from_utf8(message).ok().and_then(parts) else {
@@ -243,9 +248,9 @@ pub fn unsigned_message(user: &str, now_ms: i64) -> Vec<u8> {
 
 /// An unsigned token with these claims that is valid for one hour.
 pub fn unsigned_token(mut claims: Map<String, Value>, now_ms: i64) -> String {
-    const LIFE_S: i64 = 3600;
+    const LIFETIME_S: i64 = 3600;
     let now = now_ms / 1000;
-    claims.extend([("iat".into(), now.into()), ("exp".into(), (now + LIFE_S).into())]);
+    claims.extend([("iat".into(), now.into()), ("exp".into(), (now + LIFETIME_S).into())]);
     let part = |json: Value| BASE64_URL.encode(json.to_string());
     format!("{}.{}.", part(json!({ "alg": "none" })), part(claims.into()))
 }
@@ -308,8 +313,8 @@ mod tests {
         format!("{}.{}.", part(&json!({ "alg": "none" })), part(claims))
     }
 
-    fn holder() -> TokenHolder {
-        TokenHolder { user: "alice".into(), groups: vec![], expires_ms: NOW_MS + 60_000 }
+    fn holder() -> TokenIdentity {
+        TokenIdentity { user: "alice".into(), groups: vec![], expires_ms: NOW_MS + 60_000 }
     }
 
     #[test]

@@ -13,13 +13,13 @@ use super::Secret;
 use super::bearer::TokenRules;
 use super::groups_claim::GroupsClaim;
 use super::jaas::LoginEntry;
-use super::material::Surroundings;
+use super::material::JavaEnvironment;
 use super::strimzi::{self, StrimziOptions};
 use super::token_keys::TokenKeys;
 use super::web_access::{WebAccess, basic_login};
 use ottla_config::{BrokerSettings, ClassName, file_of_url};
 
-const KEYS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
+const JWKS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 /// The name of the setting for the token endpoint.
 pub const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";
 /// Kafka's validator class for signed tokens. Earlier releases have it in a different package.
@@ -34,7 +34,7 @@ pub struct TokenSource {
     /// The fraction of a token's lifetime after which the next token is fetched.
     pub window: f64,
     /// The last token that was fetched.
-    pub held: ArcSwapOption<HeldToken>,
+    pub held: ArcSwapOption<CachedToken>,
     /// Allows only one fetch at a time.
     pub turn: Semaphore,
 }
@@ -56,12 +56,12 @@ pub struct TokenEndpoint {
     pub access: WebAccess,
     /// The body of a request, without the assertion.
     pub form: String,
-    pub proof: ClientProof,
+    pub proof: OAuthClientAuth,
 }
 
 /// How a client authenticates to a provider.
 #[derive(Debug)]
-pub enum ClientProof {
+pub enum OAuthClientAuth {
     /// The value of the `Authorization` header.
     Basic(Secret),
     /// The file that holds a signed assertion (RFC 7523).
@@ -70,7 +70,7 @@ pub enum ClientProof {
 
 /// A token, with times in milliseconds since 1970.
 #[derive(Debug)]
-pub struct HeldToken {
+pub struct CachedToken {
     pub token: Secret,
     pub renew_ms: i64,
     pub expires_ms: i64,
@@ -80,7 +80,7 @@ fn is_class(class: &Option<ClassName>, name: &str) -> bool {
     class.as_ref().is_some_and(|class| class.0.ends_with(name))
 }
 
-fn filled(text: &Option<String>) -> Option<&str> {
+fn non_empty(text: &Option<String>) -> Option<&str> {
     text.as_deref().filter(|text| !text.is_empty())
 }
 
@@ -88,7 +88,7 @@ fn filled(text: &Option<String>) -> Option<&str> {
 pub(super) fn token_rules(
     settings: &BrokerSettings,
     entry: &LoginEntry,
-    around: Surroundings<'_>,
+    around: JavaEnvironment<'_>,
 ) -> Result<TokenRules, String> {
     if is_class(&settings.sasl_server_callback_handler_class, strimzi::VALIDATOR) {
         return strimzi_token_rules(settings, &StrimziOptions::read(entry, around)?);
@@ -103,15 +103,15 @@ pub(super) fn token_rules(
              does not verify signatures"
         ));
     }
-    let url = filled(&settings.sasl_oauthbearer_jwks_endpoint_url);
-    let url = url.ok_or_else(|| format!("{KEYS_URL} is required to verify token signatures"))?;
+    let url = non_empty(&settings.sasl_oauthbearer_jwks_endpoint_url);
+    let url = url.ok_or_else(|| format!("{JWKS_URL} is required to verify token signatures"))?;
     let audiences = settings.sasl_oauthbearer_expected_audience.clone();
     if audiences.is_empty() && !settings.sasl_oauthbearer_allow_unverified_audience {
         return Err("no token audience is configured: set sasl.oauthbearer.expected.audience. To skip the audience \
              check, set sasl.oauthbearer.allow.unverified.audience=true"
             .into());
     }
-    let issuer = filled(&settings.sasl_oauthbearer_expected_issuer).map(str::to_owned);
+    let issuer = non_empty(&settings.sasl_oauthbearer_expected_issuer).map(str::to_owned);
     if issuer.is_none() && !settings.sasl_oauthbearer_allow_unverified_issuer {
         return Err(
             "no token issuer is configured: set sasl.oauthbearer.expected.issuer. To skip the issuer check, set \
@@ -119,7 +119,7 @@ pub(super) fn token_rules(
                 .into(),
         );
     }
-    let access = web_access(KEYS_URL, url, entry, around)?.retrying(
+    let access = web_access(JWKS_URL, url, entry, around)?.retrying(
         settings.sasl_oauthbearer_jwks_endpoint_retry_backoff_ms,
         settings.sasl_oauthbearer_jwks_endpoint_retry_backoff_max_ms,
     );
@@ -151,18 +151,18 @@ fn strimzi_token_rules(settings: &BrokerSettings, options: &StrimziOptions<'_>) 
 }
 
 fn groups_claim(settings: &BrokerSettings) -> Result<Option<GroupsClaim>, String> {
-    filled(&settings.ottla_sasl_oauthbearer_groups_claim).map(GroupsClaim::parse).transpose()
+    non_empty(&settings.ottla_sasl_oauthbearer_groups_claim).map(GroupsClaim::parse).transpose()
 }
 
 /// Builds the validation rules for unsigned tokens, which are meant for tests.
 fn unsigned_token_rules(
     settings: &BrokerSettings,
     entry: &LoginEntry,
-    around: Surroundings<'_>,
+    around: JavaEnvironment<'_>,
 ) -> Result<TokenRules, String> {
     const SKEW: &str = "unsecuredValidatorAllowableClockSkewMs";
     let is_named = is_class(&settings.sasl_server_callback_handler_class, "UnsecuredValidatorCallbackHandler");
-    let of_provider = filled(&settings.sasl_oauthbearer_jwks_endpoint_url).map(|_| KEYS_URL.to_owned());
+    let of_provider = non_empty(&settings.sasl_oauthbearer_jwks_endpoint_url).map(|_| JWKS_URL.to_owned());
     let of_provider = of_provider.or_else(|| strimzi::any_option(entry, around));
     // Strimzi's standard JAAS line includes an `unsecured` option, so that option does not count as an opt-in here.
     if let Some(name) = of_provider.filter(|_| !is_named) {
@@ -200,12 +200,12 @@ fn unsigned_token_rules(
 pub(super) fn token_source(
     settings: &BrokerSettings,
     entry: &LoginEntry,
-    around: Surroundings<'_>,
+    around: JavaEnvironment<'_>,
 ) -> Result<Option<TokenSource>, String> {
     let claims = unsigned_claims(entry)?;
     let handler = &settings.sasl_login_callback_handler_class;
     let asks_provider = is_class(handler, "OAuthBearerLoginCallbackHandler");
-    let origin = match filled(&settings.sasl_oauthbearer_token_endpoint_url) {
+    let origin = match non_empty(&settings.sasl_oauthbearer_token_endpoint_url) {
         _ if is_class(handler, strimzi::LOGIN_HANDLER) => strimzi_token_origin(&StrimziOptions::read(entry, around)?)?,
         _ if !asks_provider && !claims.is_empty() => TokenOrigin::Unsigned(claims),
         None if asks_provider => return Err(format!("{TOKEN_URL} is not set")),
@@ -243,9 +243,11 @@ fn strimzi_token_origin(options: &StrimziOptions<'_>) -> Result<TokenOrigin, Str
     let proof = match options.get("client.assertion.location") {
         Some(path) => {
             fields.push(("client_id", id));
-            ClientProof::AssertionFile(path.to_owned())
+            OAuthClientAuth::AssertionFile(path.to_owned())
         }
-        None => ClientProof::Basic(basic_login(&form_encoded(id), &form_encoded(options.required("client.secret")?))),
+        None => {
+            OAuthClientAuth::Basic(basic_login(&form_encoded(id), &form_encoded(options.required("client.secret")?)))
+        }
     };
     let form = Vec::from_iter(fields.into_iter().map(|(name, value)| format!("{name}={}", form_encoded(value))));
     Ok(TokenOrigin::Endpoint(Box::new(TokenEndpoint { url, access, form: form.join("&"), proof })))
@@ -273,24 +275,24 @@ fn endpoint(
     url: &str,
     settings: &BrokerSettings,
     entry: &LoginEntry,
-    around: Surroundings<'_>,
+    around: JavaEnvironment<'_>,
 ) -> Result<TokenEndpoint, String> {
     let either = |setting: Option<&str>, option: &str| {
         setting.or(entry.option(option)).map(str::trim).filter(|text| !text.is_empty()).map(str::to_owned)
     };
-    let id = either(filled(&settings.sasl_oauthbearer_client_credentials_client_id), "clientId");
+    let id = either(non_empty(&settings.sasl_oauthbearer_client_credentials_client_id), "clientId");
     let secret = settings.sasl_oauthbearer_client_credentials_client_secret.as_ref().map(|secret| secret.reveal());
     let mut form = "grant_type=client_credentials".to_owned();
     form.extend(
-        either(filled(&settings.sasl_oauthbearer_scope), "scope")
+        either(non_empty(&settings.sasl_oauthbearer_scope), "scope")
             .map(|scope| format!("&scope={}", form_encoded(&scope))),
     );
-    let proof = match (filled(&settings.sasl_oauthbearer_assertion_file), id, either(secret, "clientSecret")) {
+    let proof = match (non_empty(&settings.sasl_oauthbearer_assertion_file), id, either(secret, "clientSecret")) {
         (Some(path), id, _) => {
             form.extend(id.map(|id| format!("&client_id={}", form_encoded(&id))));
-            ClientProof::AssertionFile(path.to_owned())
+            OAuthClientAuth::AssertionFile(path.to_owned())
         }
-        _ if filled(&settings.sasl_oauthbearer_assertion_claim_iss).is_some() => {
+        _ if non_empty(&settings.sasl_oauthbearer_assertion_claim_iss).is_some() => {
             return Err("sasl.oauthbearer.assertion.claim.iss is set, but Ottla cannot create assertions: set \
                  sasl.oauthbearer.assertion.file, or a client ID and secret"
                 .into());
@@ -298,7 +300,7 @@ fn endpoint(
         (None, Some(id), Some(secret)) => {
             let [id, secret] = [id, secret]
                 .map(|text| if settings.sasl_oauthbearer_header_urlencode { form_encoded(&text) } else { text });
-            ClientProof::Basic(basic_login(&id, &secret))
+            OAuthClientAuth::Basic(basic_login(&id, &secret))
         }
         _ => {
             return Err(format!(
@@ -318,7 +320,7 @@ fn endpoint(
 
 /// The connection settings for the URL in the setting `key`. As in Kafka, its key and trust stores are options of the
 /// login module.
-fn web_access(key: &str, url: &str, entry: &LoginEntry, around: Surroundings<'_>) -> Result<WebAccess, String> {
+fn web_access(key: &str, url: &str, entry: &LoginEntry, around: JavaEnvironment<'_>) -> Result<WebAccess, String> {
     const ALLOWED: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
     let scheme = url.split_once(':').map(|(scheme, _)| scheme.to_lowercase()).unwrap_or_default();
     if !["http", "https", "file"].contains(&scheme.as_str()) {

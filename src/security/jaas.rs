@@ -77,7 +77,7 @@ impl fmt::Display for JaasError {
 /// Parses the single login module of a `sasl.jaas.config`.
 pub fn entry(text: &str) -> Result<LoginEntry, JaasError> {
     let mut tokens = Tokens::new(text);
-    let WrittenEntry { class, options } = tokens.entry()?;
+    let RawLoginEntry { class, options } = tokens.entry()?;
     match tokens.next()? {
         Token::End => Ok(LoginEntry { module: LoginModule::named(&class)?, options }),
         _ => Err(JaasError("only one login module is allowed".into())),
@@ -91,7 +91,7 @@ pub(crate) fn option_names(text: &str) -> Result<Vec<String>, JaasError> {
 
 /// Parses all sections of a JAAS file that does not refer to Java system properties.
 pub fn file(text: &str) -> Result<BTreeMap<String, Vec<LoginEntry>>, JaasError> {
-    let file = LoginFile::parse(text)?;
+    let file = JaasFile::parse(text)?;
     let none = JavaOptions::default();
     file.0
         .iter()
@@ -100,19 +100,19 @@ pub fn file(text: &str) -> Result<BTreeMap<String, Vec<LoginEntry>>, JaasError> 
 }
 
 /// The sections of a JAAS file, `Name { module …; module …; };`. Some may be meant for other programs.
-pub struct LoginFile(Vec<(String, Vec<WrittenEntry>)>);
+pub struct JaasFile(Vec<(String, Vec<RawLoginEntry>)>);
 
 /// A login module of any class.
-struct WrittenEntry {
+struct RawLoginEntry {
     class: String,
     options: BTreeMap<String, Secret>,
 }
 
-impl LoginFile {
+impl JaasFile {
     /// Parses a JAAS file. The error includes the line number.
-    pub fn parse(text: &str) -> Result<LoginFile, JaasError> {
+    pub fn parse(text: &str) -> Result<JaasFile, JaasError> {
         let mut tokens = Tokens::new(text);
-        tokens.sections().map(LoginFile).map_err(|JaasError(why)| {
+        tokens.sections().map(JaasFile).map_err(|JaasError(why)| {
             let read: String = text.chars().take(text.chars().count() - tokens.left.count()).collect();
             let line = read.trim_end().replace("\r\n", "\n").split(['\n', '\r']).count();
             JaasError(format!("line {line}: {why}"))
@@ -123,27 +123,27 @@ impl LoginFile {
     /// section.
     pub fn section(&self, name: &str, java: &JavaOptions) -> Option<Result<Vec<LoginEntry>, JaasError>> {
         /// The module with which ZooKeeper authenticates its own clients.
-        const OF_ZOOKEEPER: &str = "org.apache.zookeeper.server.auth.DigestLoginModule";
+        const ZOOKEEPER_MODULE: &str = "org.apache.zookeeper.server.auth.DigestLoginModule";
         let mut named = self.0.iter().filter(|(one, _)| one == name);
         let (_, entries) = named.next()?;
         if named.next().is_some() {
             return Some(Err(JaasError(format!("duplicate section {name}"))));
         }
-        let entry = |written: &WrittenEntry| {
-            let option = |(key, value): (&String, &Secret)| Ok((key.clone(), expanded(key, value, java)?));
+        let entry = |written: &RawLoginEntry| {
+            let option = |(key, value): (&String, &Secret)| Ok((key.clone(), expand_properties(key, value, java)?));
             Ok(LoginEntry {
                 module: LoginModule::named(&written.class)?,
                 options: written.options.iter().map(option).collect::<Result<_, _>>()?,
             })
         };
-        Some(entries.iter().filter(|written| written.class != OF_ZOOKEEPER).map(entry).collect())
+        Some(entries.iter().filter(|written| written.class != ZOOKEEPER_MODULE).map(entry).collect())
     }
 }
 
 /// The value of the option `key`, with system properties expanded as Java does in a JAAS file.
-fn expanded(key: &str, value: &Secret, java: &JavaOptions) -> Result<Secret, JaasError> {
+fn expand_properties(key: &str, value: &Secret, java: &JavaOptions) -> Result<Secret, JaasError> {
     let text = String::from_utf8_lossy(&value.0);
-    let mut expanded = String::new();
+    let mut expand_properties = String::new();
     let mut rest = &*text;
     while let Some((before, (name, behind))) =
         rest.split_once("${").and_then(|(before, behind)| Some((before, behind.split_once('}')?)))
@@ -155,13 +155,13 @@ fn expanded(key: &str, value: &Secret, java: &JavaOptions) -> Result<Secret, Jaa
         let unset =
             || JaasError(format!("option {key} refers to ${{{shown}}}, but KAFKA_OPTS has no -D{shown}=VALUE option"));
         let value = if name == "/" { "/" } else { java.value(name).ok_or_else(unset)? };
-        expanded.extend([before, value]);
+        expand_properties.extend([before, value]);
         rest = behind;
     }
-    expanded.push_str(rest);
-    match expanded.is_empty() && !text.is_empty() {
+    expand_properties.push_str(rest);
+    match expand_properties.is_empty() && !text.is_empty() {
         true => Err(JaasError(format!("option {key} is empty after expanding system properties"))),
-        false => Ok(Secret(expanded.into_bytes())),
+        false => Ok(Secret(expand_properties.into_bytes())),
     }
 }
 
@@ -184,7 +184,7 @@ impl Tokens<'_> {
         Tokens { left: text.chars().peekable(), held: None }
     }
 
-    fn sections(&mut self) -> Result<Vec<(String, Vec<WrittenEntry>)>, JaasError> {
+    fn sections(&mut self) -> Result<Vec<(String, Vec<RawLoginEntry>)>, JaasError> {
         let mut sections = Vec::new();
         loop {
             let name = match self.next()? {
@@ -206,7 +206,7 @@ impl Tokens<'_> {
         if let Some(held) = self.held.take() {
             return Ok(held);
         }
-        self.skip_blanks();
+        self.skip_whitespace();
         let Some(first) = self.left.next() else { return Ok(Token::End) };
         match first {
             '"' | '\'' => self.quoted(first),
@@ -223,7 +223,7 @@ impl Tokens<'_> {
     }
 
     /// Skips whitespace and comments.
-    fn skip_blanks(&mut self) {
+    fn skip_whitespace(&mut self) {
         loop {
             while self.left.next_if(|next| *next <= ' ' || next.is_whitespace()).is_some() {}
             if self.left.next_if_eq(&'/').is_none() {
@@ -304,7 +304,7 @@ impl Tokens<'_> {
     }
 
     /// Parses `Module flag key=value … ;`.
-    fn entry(&mut self) -> Result<WrittenEntry, JaasError> {
+    fn entry(&mut self) -> Result<RawLoginEntry, JaasError> {
         const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
         let class = self.text("the login module")?;
         let flag = self.text("the control flag, such as `required`,")?;
@@ -321,7 +321,7 @@ impl Tokens<'_> {
             let value = self.text(&format!("the value of option {name}"))?;
             options.insert(name, Secret(value.into_bytes()));
         }
-        Ok(WrittenEntry { class, options })
+        Ok(RawLoginEntry { class, options })
     }
 }
 
@@ -398,15 +398,15 @@ mod tests {
             "Client {{ com.example.Other required a=\"${{none}}\"; }};\r// comment\rKafkaServer {{ {PLAIN} required \
              user_admin=\"a${{admin.pw}}${{/}}${{\"; }};"
         );
-        let file = LoginFile::parse(&text).unwrap();
+        let file = JaasFile::parse(&text).unwrap();
         let java = JavaOptions::of(&[("KAFKA_OPTS".into(), "-Dadmin.pw=secret".into())]);
         assert_eq!(file.section("KafkaServer", &java).unwrap().unwrap()[0].option("user_admin"), Some("asecret/${"));
         let refused = |name: &str| file.section(name, &JavaOptions::default()).unwrap().unwrap_err().0;
         assert!(refused("KafkaServer").contains("user_admin refers to ${NAME}") && refused("Client").contains("Other"));
         assert!(file.section("KafkaClient", &java).is_none());
-        let twice = LoginFile::parse("A { }; A { };").unwrap();
+        let twice = JaasFile::parse("A { }; A { };").unwrap();
         assert!(twice.section("A", &java).unwrap().unwrap_err().0.contains("duplicate section A"));
-        assert!(LoginFile::parse("A {\r\n\r\n b c; };").err().unwrap().0.starts_with("line 3: "));
+        assert!(JaasFile::parse("A {\r\n\r\n b c; };").err().unwrap().0.starts_with("line 3: "));
     }
 
     #[test]

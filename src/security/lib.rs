@@ -59,7 +59,7 @@ impl fmt::Debug for Secret {
 }
 
 /// Compares secrets in constant time, revealing neither where they differ nor how long they are.
-fn same_secret(one: &[u8], other: &[u8]) -> bool {
+fn secrets_equal(one: &[u8], other: &[u8]) -> bool {
     let key = hmac::Key::new(hmac::HMAC_SHA256, b"ottla");
     hmac::verify(&key, one, hmac::sign(&key, other).as_ref()).is_ok()
 }
@@ -76,9 +76,11 @@ mod tests {
 
     #[test]
     fn secrets_are_compared_whole_and_do_not_print() {
-        assert!(same_secret(b"", b"") && same_secret(b"password", b"password"));
+        assert!(secrets_equal(b"", b"") && secrets_equal(b"password", b"password"));
         assert!(
-            !same_secret(b"password", b"passwore") && !same_secret(b"password", b"pass") && !same_secret(b"p", b"")
+            !secrets_equal(b"password", b"passwore")
+                && !secrets_equal(b"password", b"pass")
+                && !secrets_equal(b"p", b"")
         );
         assert_eq!(format!("{:?}", Secret(b"password".to_vec())), "[hidden]");
     }

@@ -16,10 +16,10 @@ use parking_lot::Mutex;
 
 use super::Secret;
 use super::kerberos::{KerberosAcceptor, KerberosExchange, ReplayCache, TicketSource};
-use super::logins::LoginReader;
+use super::logins::SaslSettingsReader;
 pub use super::logins::{Credentials, EnabledMechanism, Login, OutgoingLogin};
-use super::material::{ReadFile, Surroundings, material_of};
-use super::tls::{AllowedChanges, TlsClient, TlsServer};
+use super::material::{JavaEnvironment, ReadFile, read_tls_material};
+use super::tls::{AllowedCertChanges, TlsClient, TlsServer};
 use super::token_keys::TokenKeys;
 use ottla_config::{Config, SecurityProtocol, trim};
 use outgoing::credentials;
@@ -54,7 +54,7 @@ pub struct SecuritySettings {
     pub to_controllers: OutgoingSecurity,
     /// `None`: everything is allowed.
     pub authorizer: Option<AuthorizerSettings>,
-    logins: Arc<ArcSwap<Logins>>,
+    logins: Arc<ArcSwap<SaslSettings>>,
     replays: Arc<Mutex<ReplayCache>>,
 }
 
@@ -74,33 +74,34 @@ pub fn kerberos_exchange(
 
 /// All SASL settings. `kafka-configs` can change them at runtime.
 #[derive(Default, Debug)]
-struct Logins {
+struct SaslSettings {
     offered: BTreeMap<String, Arc<[EnabledMechanism]>>,
     kerberos: BTreeMap<String, Arc<KerberosAcceptor>>,
     to_brokers: Option<OutgoingLogin>,
     to_controllers: Option<OutgoingLogin>,
     /// The dynamic settings that this value was built from.
-    read_with: BTreeMap<String, Secret>,
+    dynamic_settings: BTreeMap<String, Secret>,
 }
 
 impl SecuritySettings {
     /// Reads the settings and the files that they name. The error is a message for the operator.
     pub fn of(config: &Config, read_file: ReadFile<'_>) -> Result<SecuritySettings, String> {
-        let logins = Logins::of(config, read_file)?;
+        let logins = SaslSettings::of(config, read_file)?;
         let mut listeners = BTreeMap::new();
         for listener in config.listeners().iter().filter(|one| one.protocol != SecurityProtocol::Plaintext) {
             let name = &listener.name;
-            let tls = listener.protocol.has_tls().then(|| TlsServer::new(material_of(config, name, true, read_file)?));
+            let tls =
+                listener.protocol.has_tls().then(|| TlsServer::new(read_tls_material(config, name, true, read_file)?));
             let tls = tls.transpose().map_err(|why| format!("Listener {name}: {why}"))?.map(Arc::new);
             let mechanisms = logins.offered.get(name).map(|offered| offered.to_vec()).unwrap_or_default();
             listeners.insert(name.clone(), Arc::new(ListenerSecurity { tls, mechanisms }));
         }
         let outgoing = |listener: Option<String>, credentials: &Option<OutgoingLogin>| match listener {
-            Some(listener) => OutgoingSecurity::of_node(config, &listener, credentials.clone(), read_file),
+            Some(listener) => OutgoingSecurity::for_node(config, &listener, credentials.clone(), read_file),
             None => Ok(OutgoingSecurity::default()),
         };
         let to_brokers = outgoing(of_brokers(config), &logins.to_brokers)?;
-        let to_controllers = outgoing(of_controllers(config), &logins.to_controllers)?;
+        let to_controllers = outgoing(controller_listener(config), &logins.to_controllers)?;
         let broker = config.broker();
         let authorizer = (!broker.authorizer_class_name.is_empty()).then(|| AuthorizerSettings {
             super_users: super_users(&broker.super_users),
@@ -178,7 +179,7 @@ impl SecuritySettings {
             }
         }
         let super_users = self.authorizer.iter().flat_map(|authorizer| &authorizer.super_users);
-        warnings.extend(super_users.filter(|name| crate::roles::is_collective(name)).map(|name| {
+        warnings.extend(super_users.filter(|name| crate::roles::is_shared_principal(name)).map(|name| {
             format!(
                 "super.users lists {name}, but groups and roles cannot be super users. Add ACLs for {name}, or list \
                  each member in super.users"
@@ -196,14 +197,16 @@ impl SecuritySettings {
 
     /// Validates a dynamic configuration change, and rejects it if it must not replace the settings in use.
     pub fn check_renewal(&self, config: &Config, read_file: ReadFile<'_>, now_ms: i64) -> Result<(), String> {
-        self.changed_logins(config, read_file)?;
+        self.changed_sasl(config, read_file)?;
         let config = &config.with_stores_read_again()?;
         let broker = config.broker();
-        let allowed = AllowedChanges { name: broker.ssl_allow_dn_changes, alternatives: broker.ssl_allow_san_changes };
+        let allowed =
+            AllowedCertChanges { name: broker.ssl_allow_dn_changes, alternatives: broker.ssl_allow_san_changes };
         for (name, listener) in &self.listeners {
             let Some(tls) = &listener.tls else { continue };
             let between_brokers = (*name == self.to_brokers.listener).then_some(now_ms);
-            let material = material_of(config, name, true, read_file).map_err(|why| format!("Listener {name}: {why}"));
+            let material =
+                read_tls_material(config, name, true, read_file).map_err(|why| format!("Listener {name}: {why}"));
             let checked = material.and_then(|material| tls.check_renewal(&material, allowed, between_brokers));
             checked.map_err(|why| format!("Validation of dynamic config update of SSLFactory failed: {why}"))?;
         }
@@ -219,7 +222,7 @@ impl SecuritySettings {
             Ok(true) => changes.push(Ok(what)),
             Err(why) => changes.push(Err(format!("{what}: {why}"))),
         };
-        note("login settings".into(), self.renew_logins(config, read_file));
+        note("login settings".into(), self.reload_sasl(config, read_file));
         note("Kerberos keys".into(), self.logins.load().reload_keytabs(read_file));
         let config = match config.with_stores_read_again() {
             Ok(config) => config,
@@ -227,19 +230,19 @@ impl SecuritySettings {
             Err(why) => return changes.into_iter().chain([Err(why)]).collect(),
         };
         for (name, listener) in &self.listeners {
-            let renew = |tls: &Arc<TlsServer>| tls.renew(material_of(&config, name, true, read_file)?);
+            let renew = |tls: &Arc<TlsServer>| tls.renew(read_tls_material(&config, name, true, read_file)?);
             listener.tls.iter().for_each(|tls| note(format!("listener {name}"), renew(tls)));
         }
         for outgoing in [&self.to_brokers, &self.to_controllers] {
             let name = &outgoing.listener;
-            let renew = |tls: &Arc<TlsClient>| tls.renew(material_of(&config, name, false, read_file)?);
+            let renew = |tls: &Arc<TlsClient>| tls.renew(read_tls_material(&config, name, false, read_file)?);
             outgoing.tls.iter().for_each(|tls| note(format!("connections to listener {name}"), renew(tls)));
         }
         changes
     }
 
-    fn renew_logins(&self, config: &Config, read_file: ReadFile<'_>) -> Result<bool, String> {
-        let Some(logins) = self.changed_logins(config, read_file)? else { return Ok(false) };
+    fn reload_sasl(&self, config: &Config, read_file: ReadFile<'_>) -> Result<bool, String> {
+        let Some(logins) = self.changed_sasl(config, read_file)? else { return Ok(false) };
         self.to_brokers.credentials.store(logins.to_brokers.clone().map(Arc::new));
         self.to_controllers.credentials.store(logins.to_controllers.clone().map(Arc::new));
         self.logins.store(Arc::new(logins));
@@ -247,11 +250,11 @@ impl SecuritySettings {
     }
 
     /// The SASL settings in `config`; `None` if they are the same as those in use.
-    fn changed_logins(&self, config: &Config, read_file: ReadFile<'_>) -> Result<Option<Logins>, String> {
-        if dynamic_logins(config) == self.logins.load().read_with {
+    fn changed_sasl(&self, config: &Config, read_file: ReadFile<'_>) -> Result<Option<SaslSettings>, String> {
+        if dynamic_logins(config) == self.logins.load().dynamic_settings {
             return Ok(None);
         }
-        let mut logins = Logins::of(config, read_file)?;
+        let mut logins = SaslSettings::of(config, read_file)?;
         let fetched = self.token_keys();
         for offered in logins.offered.values_mut().flat_map(|offered| Arc::make_mut(offered).iter_mut()) {
             let Some(keys) = offered.token_rules.as_mut().and_then(|rules| Arc::make_mut(rules).keys.as_mut()) else {
@@ -266,9 +269,9 @@ impl SecuritySettings {
     }
 }
 
-impl Logins {
-    fn of(config: &Config, read_file: ReadFile<'_>) -> Result<Logins, String> {
-        let reader = LoginReader::new(Surroundings { java: config.java(), read_file });
+impl SaslSettings {
+    fn of(config: &Config, read_file: ReadFile<'_>) -> Result<SaslSettings, String> {
+        let reader = SaslSettingsReader::new(JavaEnvironment { java: config.java(), read_file });
         let mut offered = BTreeMap::new();
         let mut kerberos = BTreeMap::new();
         for listener in config.listeners().iter().filter(|listener| listener.protocol.has_sasl()) {
@@ -279,12 +282,12 @@ impl Logins {
             Some(listener) => credentials(config, &listener, mechanism, &reader),
             None => Ok(None),
         };
-        Ok(Logins {
+        Ok(SaslSettings {
             offered,
             kerberos,
             to_brokers: of(of_brokers(config), &config.broker().sasl_mechanism_inter_broker_protocol)?,
-            to_controllers: of(of_controllers(config), &config.broker().sasl_mechanism_controller_protocol)?,
-            read_with: dynamic_logins(config),
+            to_controllers: of(controller_listener(config), &config.broker().sasl_mechanism_controller_protocol)?,
+            dynamic_settings: dynamic_logins(config),
         })
     }
 
@@ -311,7 +314,7 @@ fn of_brokers(config: &Config) -> Option<String> {
 }
 
 /// The listener through which this node connects to controllers.
-fn of_controllers(config: &Config) -> Option<String> {
+fn controller_listener(config: &Config) -> Option<String> {
     config.broker().controller_listener_names.first().map(|name| name.to_uppercase())
 }
 

@@ -10,10 +10,10 @@ use std::time::Duration;
 use super::Secret;
 use super::bearer::TokenRules;
 use super::identity_provider::{self, TokenSource};
-use super::jaas::{self, LoginEntry, LoginFile, LoginModule};
+use super::jaas::{self, JaasFile, LoginEntry, LoginModule};
 use super::kerberos::settings::KerberosModule;
 use super::kerberos::{GSSAPI, KerberosAcceptor, KerberosClient};
-use super::material::Surroundings;
+use super::material::JavaEnvironment;
 use super::plain;
 use super::sasl::SaslMechanism;
 use ottla_config::{BrokerSettings, Config};
@@ -82,14 +82,14 @@ impl From<Credentials> for OutgoingLogin {
 }
 
 /// Reads the SASL settings, and the JAAS file if they need it.
-pub struct LoginReader<'a> {
-    around: Surroundings<'a>,
-    file: OnceCell<Result<LoginFile, String>>,
+pub struct SaslSettingsReader<'a> {
+    around: JavaEnvironment<'a>,
+    file: OnceCell<Result<JaasFile, String>>,
 }
 
-impl<'a> LoginReader<'a> {
-    pub fn new(around: Surroundings<'a>) -> LoginReader<'a> {
-        LoginReader { around, file: OnceCell::new() }
+impl<'a> SaslSettingsReader<'a> {
+    pub fn new(around: JavaEnvironment<'a>) -> SaslSettingsReader<'a> {
+        SaslSettingsReader { around, file: OnceCell::new() }
     }
 
     /// The mechanisms that a listener offers besides GSSAPI, in the order of `sasl.enabled.mechanisms`.
@@ -154,7 +154,7 @@ impl<'a> LoginReader<'a> {
     }
 
     /// How this node authenticates to a listener of other nodes.
-    pub fn of_node(&self, config: &Config, listener: &str, mechanism_name: &str) -> Result<OutgoingLogin, String> {
+    pub fn for_node(&self, config: &Config, listener: &str, mechanism_name: &str) -> Result<OutgoingLogin, String> {
         let told = |why: String| {
             format!(
                 "Cannot authenticate to other nodes on listener {listener} with {mechanism_name} (set by \
@@ -191,7 +191,7 @@ impl<'a> LoginReader<'a> {
             None => self.section(&["KafkaClient"])?.ok_or_else(|| {
                 format!(
                     "no JAAS configuration found for {mechanism_name}: set {JAAS_CONFIG}, or add a KafkaClient section \
-                     to {THE_FILE}"
+                     to {JAAS_FILE_LABEL}"
                 )
             })?,
         };
@@ -265,14 +265,14 @@ impl<'a> LoginReader<'a> {
         let refused = |why: &str| format!("JAAS file {path} (java.security.auth.login.config): {why}");
         let file = self.file.get_or_init(|| {
             let bytes = (self.around.read_file)(path).map_err(|why| why.to_string())?;
-            LoginFile::parse(&ottla_config::decode(&bytes)?).map_err(|why| why.0)
+            JaasFile::parse(&ottla_config::decode(&bytes)?).map_err(|why| why.0)
         });
         let file = file.as_ref().map_err(|why| refused(why))?;
         names.iter().find_map(|name| file.section(name, self.around.java)).transpose().map_err(|why| refused(&why.0))
     }
 }
 
-const THE_FILE: &str = "the JAAS file (-Djava.security.auth.login.config in KAFKA_OPTS)";
+const JAAS_FILE_LABEL: &str = "the JAAS file (-Djava.security.auth.login.config in KAFKA_OPTS)";
 
 fn session_max(settings: &BrokerSettings) -> Option<Duration> {
     u64::try_from(settings.connections_max_reauth_ms).ok().filter(|millis| *millis > 0).map(Duration::from_millis)
@@ -285,7 +285,7 @@ fn jaas_key(listener: &str, mechanism: &str) -> String {
 fn not_found(listener: &str, mechanism: &str) -> String {
     format!(
         "Listener {listener} enables {mechanism}, but has no JAAS configuration for that mechanism. Set {}, or add the \
-         login module to the KafkaServer section of {THE_FILE}",
+         login module to the KafkaServer section of {JAAS_FILE_LABEL}",
         jaas_key(listener, mechanism)
     )
 }

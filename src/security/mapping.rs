@@ -12,12 +12,12 @@ enum MappingRule {
     Pattern {
         pattern: Box<JavaPattern>,
         replacement: Vec<Replacement>,
-        letters: Letters,
+        letters: CaseConversion,
     },
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Letters {
+enum CaseConversion {
     Kept,
     Small,
     Capital,
@@ -52,9 +52,9 @@ impl PrincipalMapping {
             if pattern.matches(distinguished_name)? {
                 let name = pattern.replace_all(distinguished_name, replacement)?;
                 return Some(match letters {
-                    Letters::Kept => name,
-                    Letters::Small => name.to_lowercase(),
-                    Letters::Capital => name.to_uppercase(),
+                    CaseConversion::Kept => name,
+                    CaseConversion::Small => name.to_lowercase(),
+                    CaseConversion::Capital => name.to_uppercase(),
                 });
             }
         }
@@ -71,13 +71,13 @@ fn rule(text: &str) -> Result<(MappingRule, &str), String> {
             .then_some((MappingRule::Default, left))
             .ok_or("expected DEFAULT or RULE:pattern/replacement/".into());
     };
-    let parts = until_slash(body).and_then(|(pattern, body)| Some((pattern, until_slash(body)?)));
+    let parts = split_at_slash(body).and_then(|(pattern, body)| Some((pattern, split_at_slash(body)?)));
     let (pattern, (written, body)) = parts.ok_or("expected RULE:pattern/replacement/")?;
     let (flag, left) = body.split_once(',').unwrap_or((body, ""));
     let letters = match flag.trim() {
-        "" => Letters::Kept,
-        "L" => Letters::Small,
-        "U" => Letters::Capital,
+        "" => CaseConversion::Kept,
+        "L" => CaseConversion::Small,
+        "U" => CaseConversion::Capital,
         _ => return Err("only L (lowercase) or U (uppercase) may follow the rule's last slash".into()),
     };
     let pattern = JavaPattern::new(pattern).map_err(|why| format!("invalid pattern: {why}"))?;
@@ -87,7 +87,7 @@ fn rule(text: &str) -> Result<(MappingRule, &str), String> {
 }
 
 /// Splits the text at the next unescaped slash.
-fn until_slash(text: &str) -> Option<(&str, &str)> {
+fn split_at_slash(text: &str) -> Option<(&str, &str)> {
     let mut is_escaped = false;
     text.split_once(|letter| {
         let ends = letter == '/' && !is_escaped;

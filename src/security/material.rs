@@ -12,7 +12,7 @@ use rustls::pki_types::CertificateDer;
 use super::Secret;
 use super::mapping::PrincipalMapping;
 use super::stores::{self, StorePasswords, TlsIdentity};
-use super::tls::{ClientCertificates, TlsMaterial, fingerprint};
+use super::tls::{SslClientAuth, TlsMaterial, fingerprint};
 use ottla_config::{BrokerSettings, Config, JavaOptions, Password, SecurityProtocol, file_of_url, parse_properties};
 
 /// Reads a file by its path.
@@ -20,7 +20,7 @@ pub type ReadFile<'a> = &'a dyn Fn(&str) -> io::Result<Vec<u8>>;
 
 /// Access to the Java system properties and files that settings refer to.
 #[derive(Clone, Copy)]
-pub struct Surroundings<'a> {
+pub struct JavaEnvironment<'a> {
     pub java: &'a JavaOptions,
     pub read_file: ReadFile<'a>,
 }
@@ -28,7 +28,7 @@ pub struct Surroundings<'a> {
 /// The side of a connection that the settings are read for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum End {
-    Listener(ClientCertificates),
+    Listener(SslClientAuth),
     Outgoing,
 }
 
@@ -36,7 +36,7 @@ const LOCATION: &str = "ssl.truststore.location";
 const INLINE: &str = "ssl.truststore.certificates";
 
 /// Reads a listener's TLS settings, either for the listener itself or for connections to it.
-pub fn material_of(
+pub fn read_tls_material(
     config: &Config,
     listener: &str,
     is_listening: bool,
@@ -46,20 +46,18 @@ pub fn material_of(
     // On a SASL listener, client certificates are requested only if the listener-specific setting says so.
     let has_sasl = config.protocol_of(listener).is_some_and(SecurityProtocol::has_sasl);
     let end = match is_listening {
-        true if has_sasl && !config.is_set_on(listener, None, "ssl.client.auth") => {
-            End::Listener(ClientCertificates::None)
-        }
+        true if has_sasl && !config.is_set_on(listener, None, "ssl.client.auth") => End::Listener(SslClientAuth::None),
         true => End::Listener(settings.ssl_client_auth),
         false => End::Outgoing,
     };
-    read(&settings, end, Surroundings { java: config.java(), read_file })
+    read(&settings, end, JavaEnvironment { java: config.java(), read_file })
 }
 
 /// Reads all TLS settings and files for one side of a connection. The error names the setting.
-pub fn read(settings: &BrokerSettings, end: End, around: Surroundings<'_>) -> Result<TlsMaterial, String> {
+pub fn read(settings: &BrokerSettings, end: End, around: JavaEnvironment<'_>) -> Result<TlsMaterial, String> {
     let mut reader = MaterialReader { settings, around, seen: Vec::new() };
     let identity = reader.identity()?;
-    let trusted = reader.trusted(end != End::Listener(ClientCertificates::None))?;
+    let trusted = reader.trusted(end != End::Listener(SslClientAuth::None))?;
     let rules = &settings.ssl_principal_mapping_rules;
     let mapping = PrincipalMapping::parse(rules).map_err(|why| format!("ssl.principal.mapping.rules: {why}"))?;
     let algorithm = settings.ssl_endpoint_identification_algorithm.to_lowercase();
@@ -74,7 +72,7 @@ pub fn read(settings: &BrokerSettings, end: End, around: Surroundings<'_>) -> Re
         trusted,
         protocols,
         cipher_suites,
-        client_certificates: if let End::Listener(requested) = end { requested } else { ClientCertificates::None },
+        client_certificates: if let End::Listener(requested) = end { requested } else { SslClientAuth::None },
         checks_host_names: !algorithm.is_empty(),
         mapping,
         fingerprint: fingerprint(&reader.seen),
@@ -94,7 +92,7 @@ fn protocols(settings: &BrokerSettings) -> Vec<String> {
 }
 
 /// Rejects Java options that would make Java reject certificates that Ottla accepts.
-fn refuse_stricter_java(around: Surroundings<'_>) -> Result<(), String> {
+fn reject_stricter_java(around: JavaEnvironment<'_>) -> Result<(), String> {
     const REVOCATION: &str = "com.sun.net.ssl.checkRevocation";
     const PROPERTIES: &str = "java.security.properties";
     if around.java.value(REVOCATION).is_some_and(|value| !value.eq_ignore_ascii_case("false")) {
@@ -116,17 +114,17 @@ fn refuse_stricter_java(around: Surroundings<'_>) -> Result<(), String> {
 /// Reads TLS material and records its contents, because certificates are reloaded when the contents change.
 struct MaterialReader<'a> {
     settings: &'a BrokerSettings,
-    around: Surroundings<'a>,
+    around: JavaEnvironment<'a>,
     seen: Vec<Vec<u8>>,
 }
 
 /// Treats an empty value as unset. This lets one listener clear a setting that applies to all listeners.
-fn filled(text: Option<&str>) -> Option<&str> {
+fn non_empty(text: Option<&str>) -> Option<&str> {
     text.filter(|text| !text.is_empty())
 }
 
-fn revealed(password: &Option<Password>) -> Option<&str> {
-    filled(password.as_ref().map(Password::reveal))
+fn expose_password(password: &Option<Password>) -> Option<&str> {
+    non_empty(password.as_ref().map(Password::reveal))
 }
 
 fn secret(text: &str) -> Secret {
@@ -146,11 +144,15 @@ impl MaterialReader<'_> {
         const CHAIN: &str = "ssl.keystore.certificate.chain";
         let settings = self.settings;
         let passwords = StorePasswords {
-            store: revealed(&settings.ssl_keystore_password).map(secret).unwrap_or_default(),
-            key: revealed(&settings.ssl_key_password).map(secret).unwrap_or_default(),
+            store: expose_password(&settings.ssl_keystore_password).map(secret).unwrap_or_default(),
+            key: expose_password(&settings.ssl_key_password).map(secret).unwrap_or_default(),
         };
-        let path = filled(settings.ssl_keystore_location.as_deref());
-        match (revealed(&settings.ssl_keystore_key), revealed(&settings.ssl_keystore_certificate_chain), path) {
+        let path = non_empty(settings.ssl_keystore_location.as_deref());
+        match (
+            expose_password(&settings.ssl_keystore_key),
+            expose_password(&settings.ssl_keystore_certificate_chain),
+            path,
+        ) {
             (Some(_), _, Some(_)) => Err("both ssl.keystore.key and ssl.keystore.location are set".into()),
             (Some(key), Some(chain), None) => {
                 self.seen.extend([key.into(), chain.into()]);
@@ -169,15 +171,15 @@ impl MaterialReader<'_> {
 
     /// Reads the trusted certificates. `is_used` is true if this side verifies the peer's certificates.
     fn trusted(&mut self, is_used: bool) -> Result<Vec<CertificateDer<'static>>, String> {
-        const OF_JAVA: &str = "javax.net.ssl.trustStore";
+        const TRUST_STORE_PROPERTY: &str = "javax.net.ssl.trustStore";
         let settings = self.settings;
         let java = self.around.java;
         if is_used {
-            refuse_stricter_java(self.around)?;
+            reject_stricter_java(self.around)?;
         }
         let path = settings.ssl_truststore_location.as_deref();
-        let password = revealed(&settings.ssl_truststore_password);
-        match (revealed(&settings.ssl_truststore_certificates), filled(path)) {
+        let password = expose_password(&settings.ssl_truststore_password);
+        match (expose_password(&settings.ssl_truststore_certificates), non_empty(path)) {
             (Some(_), Some(_)) => Err(format!("both {INLINE} and {LOCATION} are set")),
             (Some(text), None) => {
                 self.seen.push(text.into());
@@ -192,11 +194,11 @@ impl MaterialReader<'_> {
             (None, None) if path.is_some() => Err(format!("{LOCATION} is empty")),
             (None, None) if settings.ssl_truststore_certificates.is_some() => Err(format!("{INLINE} is empty")),
             (None, None) if password.is_some() => Err(format!("ssl.truststore.password is set, but {LOCATION} is not")),
-            (None, None) => match java.value(OF_JAVA) {
+            (None, None) => match java.value(TRUST_STORE_PROPERTY) {
                 Some(path) => self.trust_store(
-                    &format!("-D{OF_JAVA}"),
+                    &format!("-D{TRUST_STORE_PROPERTY}"),
                     path,
-                    filled(java.value("javax.net.ssl.trustStorePassword")),
+                    non_empty(java.value("javax.net.ssl.trustStorePassword")),
                 ),
                 None => Ok(Vec::new()),
             },

@@ -47,7 +47,7 @@ pub fn alternative_names(certificate: &[u8]) -> Result<BTreeSet<String>, String>
 
 /// True if the certificate is valid for this host. As in Java, the common name is used if there are no DNS names,
 /// because `keytool` creates certificates without that extension.
-pub fn is_of_host(certificate: &[u8], host: &str) -> bool {
+pub fn is_valid_for_host(certificate: &[u8], host: &str) -> bool {
     let Ok(parsed) = parsed(certificate) else { return false };
     let Ok(extension) = parsed.subject_alternative_name() else { return false };
     let mut names = extension.iter().flat_map(|extension| &extension.value.general_names);
@@ -66,11 +66,11 @@ pub fn is_of_host(certificate: &[u8], host: &str) -> bool {
         hosts.extend(parsed.subject().iter_common_name().last().and_then(|name| text(name.attr_value())));
     }
     let host = host.trim_end_matches('.').to_ascii_lowercase();
-    hosts.iter().any(|pattern| stands_for(&pattern.to_ascii_lowercase(), &host))
+    hosts.iter().any(|pattern| matches_host_pattern(&pattern.to_ascii_lowercase(), &host))
 }
 
 /// Matches a host name against a pattern. A `*` in the first label matches any part of that label.
-fn stands_for(pattern: &str, host: &str) -> bool {
+fn matches_host_pattern(pattern: &str, host: &str) -> bool {
     let (Some((label, domain)), Some((own_label, own_domain))) = (pattern.split_once('.'), host.split_once('.')) else {
         return pattern == host;
     };
@@ -141,9 +141,9 @@ mod tests {
     fn a_common_name_counts_only_without_dns_names() {
         // Made for `*.example.com`, without alternative names.
         let old = sample("common-name.der");
-        assert!(is_of_host(&old, "broker.example.com") && is_of_host(&old, "BROKER.Example.com"));
-        assert!(!is_of_host(&old, "example.com") && !is_of_host(&old, "a.b.example.com"));
-        assert!(!is_of_host(&old, "broker.example.org") && !is_of_host(&old[1..], "broker.example.com"));
+        assert!(is_valid_for_host(&old, "broker.example.com") && is_valid_for_host(&old, "BROKER.Example.com"));
+        assert!(!is_valid_for_host(&old, "example.com") && !is_valid_for_host(&old, "a.b.example.com"));
+        assert!(!is_valid_for_host(&old, "broker.example.org") && !is_valid_for_host(&old[1..], "broker.example.com"));
     }
 
     #[test]

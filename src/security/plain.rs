@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Secret, same_secret};
+use super::{Secret, secrets_equal};
 
 /// Verifies a PLAIN message and returns the authenticated user. The error is for the client.
 pub fn authenticate(users: &BTreeMap<String, Secret>, message: &[u8]) -> Result<String, String> {
@@ -26,7 +26,7 @@ pub fn authenticate(users: &BTreeMap<String, Secret>, message: &[u8]) -> Result<
     let expected = &known.unwrap_or(&none).0;
     // Java reads a UTF-8 properties file as Latin-1, so Java clients send each byte of an `ä` as a separate character.
     let of_java: String = expected.iter().copied().map(char::from).collect();
-    if !(same_secret(password.as_bytes(), expected) | same_secret(password.as_bytes(), of_java.as_bytes()))
+    if !(secrets_equal(password.as_bytes(), expected) | secrets_equal(password.as_bytes(), of_java.as_bytes()))
         || known.is_none()
     {
         return failed(super::sasl::WRONG_CREDENTIALS);

@@ -16,7 +16,7 @@ pub const REDPANDA_ROLE: &str = "RedpandaRole";
 pub const MEMBERS: &str = "Members";
 
 /// The host of a marker ACL. CreateAcls treats it as a malformed address range, and it matches no address.
-const MARK_HOST: &str = "ottla/in-force";
+const MARKER_HOST: &str = "ottla/in-force";
 
 /// The membership of a user or group in a role.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -47,7 +47,7 @@ impl RoleMembership {
 
     /// The membership for which this ACL is the marker, if any.
     pub fn of_mark(pattern: &ResourcePattern, rule: &AclRule) -> Option<RoleMembership> {
-        RoleMembership::with_host(pattern, rule, MARK_HOST)
+        RoleMembership::with_host(pattern, rule, MARKER_HOST)
     }
 
     /// The ACL that clients create, list and delete.
@@ -66,7 +66,7 @@ impl RoleMembership {
     /// also preserves it in its snapshots.
     pub fn mark(&self) -> Acl {
         let mut mark = self.acl();
-        mark.rule.host = MARK_HOST.into();
+        mark.rule.host = MARKER_HOST.into();
         mark
     }
 
@@ -86,7 +86,7 @@ pub fn role_of(principal: &str) -> Option<&str> {
 
 /// True for the principal of a role, of a role's members or of a group. Many clients share such a principal, and none
 /// authenticates as it.
-pub fn is_collective(principal: &str) -> bool {
+pub fn is_shared_principal(principal: &str) -> bool {
     matches!(principal.split_once(':'), Some((GROUP | ROLE | REDPANDA_ROLE | MEMBERS, _)))
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use super::bearer::{BearerServer, BearerStep, TokenHolder, TokenRules};
+use super::bearer::{BearerServer, BearerStep, TokenIdentity, TokenRules};
 use super::plain;
 use super::scram::{ScramCredential, ScramMechanism, ScramServer, ScramStep, ScramUser};
 use super::{Secret, scram};
@@ -134,7 +134,7 @@ impl SaslExchange {
             }
             SaslExchange::OAuthBearer(Some(server)) => match server.receive(token, now_ms) {
                 BearerStep::Continue(response) => SaslStep::Continue(response),
-                BearerStep::Done(TokenHolder { user, groups, expires_ms }) => {
+                BearerStep::Done(TokenIdentity { user, groups, expires_ms }) => {
                     SaslStep::Done { user, is_token: false, groups, answer: Vec::new(), expires_ms: Some(expires_ms) }
                 }
                 BearerStep::Refused { why, told } => SaslStep::Refused { why, told },

@@ -14,7 +14,7 @@ use aws_lc_rs::{digest, hmac, pbkdf2};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
-use super::{Secret, same_secret};
+use super::{Secret, secrets_equal};
 
 /// The minimum iteration count that clients accept, and the maximum that may be stored (`ScramControlManager`).
 pub const ITERATIONS_MIN: i32 = 4096;
@@ -106,7 +106,7 @@ impl ScramCredential {
     }
 
     /// A fake credential for an unknown user: no password matches it, and its salt is the same every time.
-    fn of_unknown_user(mechanism: ScramMechanism, user: &str, disguise: &Secret) -> ScramCredential {
+    fn for_unknown_user(mechanism: ScramMechanism, user: &str, disguise: &Secret) -> ScramCredential {
         let salt = salt(user, disguise);
         let key = Secret(mechanism.sign(&disguise.0, &salt));
         ScramCredential { salt, stored_key: key.clone(), server_key: key, iterations: ITERATIONS_MIN }
@@ -130,7 +130,7 @@ impl PasswordClaim {
         credential: Option<ScramCredential>,
         disguise: &Secret,
     ) -> PasswordClaim {
-        let credential = credential.unwrap_or_else(|| ScramCredential::of_unknown_user(mechanism, user, disguise));
+        let credential = credential.unwrap_or_else(|| ScramCredential::for_unknown_user(mechanism, user, disguise));
         let fingerprint = mechanism.sign(&disguise.0, &[&credential.stored_key.0, password.as_bytes()].concat());
         PasswordClaim { mechanism, password: Secret(password.into()), credential, fingerprint }
     }
@@ -139,7 +139,10 @@ impl PasswordClaim {
     pub fn is_right(&self) -> bool {
         let ScramCredential { salt, iterations, stored_key, .. } = &self.credential;
         let salted = self.mechanism.salted_password(&self.password.0, salt, *iterations);
-        same_secret(&ScramCredential::new(self.mechanism, &salted, Vec::new(), *iterations).stored_key.0, &stored_key.0)
+        secrets_equal(
+            &ScramCredential::new(self.mechanism, &salted, Vec::new(), *iterations).stored_key.0,
+            &stored_key.0,
+        )
     }
 }
 
@@ -233,7 +236,7 @@ impl ScramServer {
         let is_token = fields.filter_map(|field| field.strip_prefix("tokenauth=")).any(is_true);
         let user = ScramUser { name: name_of_user, is_token };
         let credential = credential(&user)
-            .unwrap_or_else(|| ScramCredential::of_unknown_user(self.mechanism, &user.name, &self.disguise));
+            .unwrap_or_else(|| ScramCredential::for_unknown_user(self.mechanism, &user.name, &self.disguise));
         let salt = BASE64.encode(&credential.salt);
         let response = format!("r={client_nonce}{},s={salt},i={}", self.nonce, credential.iterations);
         self.sent = Some(FirstMessages {
@@ -268,7 +271,7 @@ impl ScramServer {
             return Err(malformed);
         }
         let client_key: Vec<u8> = proof.iter().zip(&signature).map(|(proof, signature)| proof ^ signature).collect();
-        if !same_secret(&self.mechanism.hash(&client_key), &stored_key.0) {
+        if !secrets_equal(&self.mechanism.hash(&client_key), &stored_key.0) {
             return Err(ScramRefusal(super::sasl::WRONG_SCRAM_CREDENTIALS));
         }
         let response = format!("v={}", BASE64.encode(self.mechanism.sign(&server_key.0, signed.as_bytes())));
@@ -328,7 +331,7 @@ impl ScramClient {
     pub fn verify(&self, response: &[u8]) -> Result<(), String> {
         let signature = response.strip_prefix(b"v=").and_then(|signature| BASE64.decode(signature).ok());
         match (signature, &self.expected) {
-            (Some(signature), Some(expected)) if same_secret(&signature, expected) => Ok(()),
+            (Some(signature), Some(expected)) if secrets_equal(&signature, expected) => Ok(()),
             _ => Err("the server's SCRAM signature is invalid".into()),
         }
     }

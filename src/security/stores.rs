@@ -32,7 +32,7 @@ pub struct StorePasswords {
 }
 
 impl StorePasswords {
-    fn of_key(&self) -> &Secret {
+    fn key_password(&self) -> &Secret {
         if self.key.0.is_empty() { &self.store } else { &self.key }
     }
 }
@@ -45,7 +45,7 @@ pub fn identity(bytes: &[u8], passwords: &StorePasswords) -> Result<TlsIdentity,
             JksEntry::Trusted(_) => None,
         });
         let (protected, chain) = key.ok_or("no private key found")?;
-        (jks::unprotect(&protected, passwords.of_key())?, chain)
+        (jks::unprotect(&protected, passwords.key_password())?, chain)
     } else if let Some(text) = pem::text(bytes) {
         return pem_identity(&text, &text, &passwords.key);
     } else {
@@ -111,8 +111,9 @@ pub fn pem_certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, Stri
 /// Converts a password to a form that OpenSSL accepts. Also enables the legacy ciphers that Java can decrypt (DES, RC2,
 /// RC4) in OpenSSL.
 fn for_openssl(password: &Secret) -> Result<&str, String> {
-    static OLD_CIPHERS: LazyLock<Option<Provider>> = LazyLock::new(|| Provider::try_load(None, "legacy", true).ok());
-    LazyLock::force(&OLD_CIPHERS);
+    static LEGACY_PROVIDER: LazyLock<Option<Provider>> =
+        LazyLock::new(|| Provider::try_load(None, "legacy", true).ok());
+    LazyLock::force(&LEGACY_PROVIDER);
     let text = std::str::from_utf8(&password.0).ok().filter(|text| !text.contains('\0'));
     text.ok_or_else(|| "the password is not valid UTF-8 or contains a NUL character".into())
 }

@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::Secret;
 use super::groups_claim::{GROUPS_CLAIM, GroupsClaim};
 use super::jaas::LoginEntry;
-use super::material::Surroundings;
+use super::material::JavaEnvironment;
 use super::web_access::{WebAccess, basic_login};
 use ottla_config::security_variables;
 
@@ -21,7 +21,7 @@ const PREFIX: &str = "oauth.";
 const EXTENSION: &str = "sasl.extension.";
 
 /// The supported options. All option names below omit [`PREFIX`].
-const HONOURED: &str = "access.token.is.jwt access.token.location audience check.access.token.type check.audience \
+const SUPPORTED: &str = "access.token.is.jwt access.token.location audience check.access.token.type check.audience \
     check.issuer client.assertion.location client.credentials.grant.type client.id client.secret config.id \
     connect.timeout.seconds fail.fast fallback.username.claim fallback.username.prefix \
     force.jsonpath.username.extraction http.retries http.retry.pause.millis jwks.endpoint.uri jwks.expiry.seconds \
@@ -30,7 +30,7 @@ const HONOURED: &str = "access.token.is.jwt access.token.location audience check
     ssl.truststore.password ssl.truststore.type token.endpoint.uri username.claim username.prefix valid.issuer.uri \
     crypto.provider.bouncycastle crypto.provider.bouncycastle.position";
 /// Options that are honoured only with their default value.
-const FIXED: [(&str, &str); 4] = [
+const DEFAULT_ONLY: [(&str, &str); 4] = [
     ("client.assertion.type", "urn:ietf:params:oauth:client-assertion-type:jwt-bearer"),
     ("enable.metrics", "false"),
     ("include.accept.header", "true"),
@@ -46,7 +46,7 @@ const UNSUPPORTED: &str = "access.token client.assertion custom.claim.check grou
 /// The options in effect, without [`PREFIX`].
 pub(super) struct StrimziOptions<'a> {
     values: BTreeMap<String, String>,
-    around: Surroundings<'a>,
+    around: JavaEnvironment<'a>,
 }
 
 /// How Strimzi's validator differs from Kafka's.
@@ -56,7 +56,7 @@ pub struct StrimziRules {
     pub authorization: Option<Secret>,
     /// Whether startup fails if the JWKS is unavailable.
     pub fails_fast: bool,
-    pub refresh_pause: Duration,
+    pub min_refresh_pause: Duration,
     /// How long keys are trusted after they were fetched.
     pub(super) keys_expiry_ms: i64,
     pub(super) ignores_key_use: bool,
@@ -74,11 +74,11 @@ enum UsernameClaim {
 }
 
 /// The options set by the JAAS entry, a system property or an environment variable, without [`PREFIX`].
-fn given_options(entry: &LoginEntry, around: Surroundings<'_>) -> BTreeMap<String, String> {
+fn configured_options(entry: &LoginEntry, around: JavaEnvironment<'_>) -> BTreeMap<String, String> {
     let own = entry.texts().filter_map(|(name, value)| Some((name.strip_prefix(PREFIX)?.to_owned(), value)));
     let mut values: BTreeMap<_, _> = own.collect();
     let variables = security_variables(around.java);
-    for name in HONOURED.split(' ').chain(UNSUPPORTED.split(' ')).chain(FIXED.map(|(name, _)| name)) {
+    for name in SUPPORTED.split(' ').chain(UNSUPPORTED.split(' ')).chain(DEFAULT_ONLY.map(|(name, _)| name)) {
         let full = format!("{PREFIX}{name}");
         let variable = variables.get(&full.to_uppercase().replace('.', "_")).or(variables.get(&full));
         let value = around.java.value(&full).or(variable.map(String::as_str));
@@ -88,19 +88,19 @@ fn given_options(entry: &LoginEntry, around: Surroundings<'_>) -> BTreeMap<Strin
 }
 
 /// The name of any Strimzi option that is set for this entry, from any source.
-pub(super) fn any_option(entry: &LoginEntry, around: Surroundings<'_>) -> Option<String> {
-    given_options(entry, around).into_keys().next().map(|name| format!("{PREFIX}{name}"))
+pub(super) fn any_option(entry: &LoginEntry, around: JavaEnvironment<'_>) -> Option<String> {
+    configured_options(entry, around).into_keys().next().map(|name| format!("{PREFIX}{name}"))
 }
 
 impl<'a> StrimziOptions<'a> {
-    pub fn read(entry: &LoginEntry, around: Surroundings<'a>) -> Result<StrimziOptions<'a>, String> {
-        let values = given_options(entry, around);
+    pub fn read(entry: &LoginEntry, around: JavaEnvironment<'a>) -> Result<StrimziOptions<'a>, String> {
+        let values = configured_options(entry, around);
         for (name, value) in &values {
-            match FIXED.iter().find(|(fixed, _)| fixed == name) {
+            match DEFAULT_ONLY.iter().find(|(fixed, _)| fixed == name) {
                 Some((_, default)) if !value.eq_ignore_ascii_case(default) => {
                     return Err(format!("Strimzi option {PREFIX}{name} is supported only with the value {default}"));
                 }
-                None if !HONOURED.split(' ').any(|known| known == name) && !name.starts_with(EXTENSION) => {
+                None if !SUPPORTED.split(' ').any(|known| known == name) && !name.starts_with(EXTENSION) => {
                     let hint =
                         if name.starts_with("groups.") { format!("; use {GROUPS_CLAIM}") } else { String::new() };
                     return Err(format!("Strimzi option {PREFIX}{name} is not supported{hint}"));
@@ -150,7 +150,7 @@ impl<'a> StrimziOptions<'a> {
                 .collect(),
             authorization: bearer.or(basic),
             fails_fast: self.switch("fail.fast", true)?,
-            refresh_pause: Duration::from_secs(self.number("jwks.refresh.min.pause.seconds", 1)?.max(1).into()),
+            min_refresh_pause: Duration::from_secs(self.number("jwks.refresh.min.pause.seconds", 1)?.max(1).into()),
             keys_expiry_ms: self.keys_expiry_ms()?,
             ignores_key_use: self.switch("jwks.ignore.key.use", false)?,
             checks_type: self.switch("check.access.token.type", true)?,
@@ -278,7 +278,7 @@ mod tests {
         let entry = crate::jaas::entry(&format!("{module} required {options};")).unwrap();
         let java =
             JavaOptions::of(&Vec::from_iter(environment.iter().map(|(key, it)| (key.to_string(), it.to_string()))));
-        StrimziOptions::read(&entry, Surroundings { java: &java, read_file: &|path| std::fs::read(path) })?.rules()
+        StrimziOptions::read(&entry, JavaEnvironment { java: &java, read_file: &|path| std::fs::read(path) })?.rules()
     }
 
     #[test]

@@ -26,10 +26,10 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use super::mapping::PrincipalMapping;
 use super::names::{alternative_names, distinguished_name, parsed};
 use super::stores::TlsIdentity;
-use super::trust::{OtherSide, Trust, first_warning};
+use super::trust::{TlsPeerRole, TrustedCertificates, first_warning};
 use ottla_base::env::Duplex;
-pub use ottla_config::ClientCertificates;
-use record_stream::{Decrypted, RecordStream};
+pub use ottla_config::SslClientAuth;
+use record_stream::{DecryptedStream, RecordStream};
 use verifier::{ClientVerifier, ServerVerifier};
 
 /// The first byte of a TLS handshake.
@@ -44,7 +44,7 @@ pub struct TlsMaterial {
     pub protocols: Vec<String>,
     /// `ssl.cipher.suites`; empty means all.
     pub cipher_suites: Vec<String>,
-    pub client_certificates: ClientCertificates,
+    pub client_certificates: SslClientAuth,
     /// False if `ssl.endpoint.identification.algorithm` is empty.
     pub checks_host_names: bool,
     pub mapping: PrincipalMapping,
@@ -103,8 +103,12 @@ impl TlsMaterial {
         }
     }
 
-    fn trust(&self) -> Result<Trust, String> {
-        if self.trusted.is_empty() { Ok(Trust::of_the_system()) } else { Trust::of(&self.trusted) }
+    fn trust(&self) -> Result<TrustedCertificates, String> {
+        if self.trusted.is_empty() {
+            Ok(TrustedCertificates::of_the_system())
+        } else {
+            TrustedCertificates::of(&self.trusted)
+        }
     }
 
     /// This side's leaf certificate.
@@ -117,7 +121,9 @@ impl TlsMaterial {
         let Some((leaf, chain)) = other.identity.as_ref().and_then(|identity| identity.chain.split_first()) else {
             return Ok(());
         };
-        self.trust()?.check(leaf, chain, OtherSide::Server, now_ms).map_err(|why| rustls::Error::from(why).to_string())
+        self.trust()?
+            .check(leaf, chain, TlsPeerRole::Server, now_ms)
+            .map_err(|why| rustls::Error::from(why).to_string())
     }
 
     fn certified(&self, provider: &CryptoProvider) -> Result<Option<SingleCertAndKey>, String> {
@@ -125,10 +131,10 @@ impl TlsMaterial {
     }
 
     fn server(&self) -> Result<ServerConfig, String> {
-        self.server_demanding(self.client_certificates == ClientCertificates::Required)
+        self.server_config(self.client_certificates == SslClientAuth::Required)
     }
 
-    fn server_demanding(&self, demands_certificate: bool) -> Result<ServerConfig, String> {
+    fn server_config(&self, demands_certificate: bool) -> Result<ServerConfig, String> {
         let provider = self.provider()?;
         let identity = self.certified(&provider)?.ok_or(
             "no keystore is set. Set either ssl.keystore.location, or both ssl.keystore.key and \
@@ -137,11 +143,11 @@ impl TlsMaterial {
         let builder = ServerConfig::builder_with_provider(Arc::clone(&provider));
         let builder = builder.with_protocol_versions(&self.versions(&provider)?).map_err(|why| why.to_string())?;
         let builder = match self.client_certificates {
-            ClientCertificates::None => builder.with_no_client_auth(),
+            SslClientAuth::None => builder.with_no_client_auth(),
             _ => builder.with_client_cert_verifier(Arc::new(ClientVerifier::new(self.trust()?, demands_certificate))),
         };
         let mut config = builder.with_cert_resolver(Arc::new(identity));
-        if self.client_certificates != ClientCertificates::None {
+        if self.client_certificates != SslClientAuth::None {
             // A resumed session presents no certificate, and rustls would resume it long after the certificate has
             // expired.
             config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -169,35 +175,38 @@ impl TlsMaterial {
 struct InUse<T> {
     config: Arc<T>,
     /// Like `config`, but the client certificate is optional. Built on first use.
-    for_any_client: OnceLock<Result<Arc<T>, String>>,
+    optional_auth_config: OnceLock<Result<Arc<T>, String>>,
     material: TlsMaterial,
 }
 
 /// How a new certificate may differ from the previous one (`ssl.allow.dn.changes`, `ssl.allow.san.changes`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct AllowedChanges {
+pub struct AllowedCertChanges {
     pub name: bool,
     pub alternatives: bool,
 }
 
 /// The client or server side of TLS, with certificates that can be replaced at runtime.
-pub struct TlsEnd<T>(ArcSwap<InUse<T>>, fn(&TlsMaterial) -> Result<T, String>);
+pub struct ReloadableTls<T>(ArcSwap<InUse<T>>, fn(&TlsMaterial) -> Result<T, String>);
 
 /// The server side of TLS, for a listener.
-pub type TlsServer = TlsEnd<ServerConfig>;
+pub type TlsServer = ReloadableTls<ServerConfig>;
 /// The client side of TLS, for a node that connects to others.
-pub type TlsClient = TlsEnd<ClientConfig>;
+pub type TlsClient = ReloadableTls<ClientConfig>;
 
-impl<T> fmt::Debug for TlsEnd<T> {
+impl<T> fmt::Debug for ReloadableTls<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("TLS")
     }
 }
 
-impl<T> TlsEnd<T> {
-    fn build(material: TlsMaterial, make: fn(&TlsMaterial) -> Result<T, String>) -> Result<TlsEnd<T>, String> {
+impl<T> ReloadableTls<T> {
+    fn build(material: TlsMaterial, make: fn(&TlsMaterial) -> Result<T, String>) -> Result<ReloadableTls<T>, String> {
         let config = Arc::new(make(&material)?);
-        Ok(TlsEnd(ArcSwap::from_pointee(InUse { config, for_any_client: OnceLock::new(), material }), make))
+        Ok(ReloadableTls(
+            ArcSwap::from_pointee(InUse { config, optional_auth_config: OnceLock::new(), material }),
+            make,
+        ))
     }
 
     /// Rejects material that must not replace what is in use (`SslFactory`). If `between_brokers` holds a time, the old
@@ -205,7 +214,7 @@ impl<T> TlsEnd<T> {
     pub fn check_renewal(
         &self,
         next: &TlsMaterial,
-        allowed: AllowedChanges,
+        allowed: AllowedCertChanges,
         between_brokers: Option<i64>,
     ) -> Result<(), String> {
         let current = self.0.load();
@@ -248,7 +257,7 @@ impl<T> TlsEnd<T> {
         if material.fingerprint == self.0.load().material.fingerprint {
             return Ok(false);
         }
-        let renewed = TlsEnd::build(material, self.1)?;
+        let renewed = ReloadableTls::build(material, self.1)?;
         self.0.store(renewed.0.load_full());
         Ok(true)
     }
@@ -259,7 +268,7 @@ pub type EncryptedConnection = (Box<dyn Duplex>, Option<String>);
 
 impl TlsServer {
     pub fn new(material: TlsMaterial) -> Result<TlsServer, String> {
-        TlsEnd::build(material, TlsMaterial::server)
+        ReloadableTls::build(material, TlsMaterial::server)
     }
 
     /// Warnings about weak security on the listener called `name`. Each certificate is reported only once.
@@ -267,7 +276,7 @@ impl TlsServer {
         let material = &self.0.load().material;
         let chain = material.identity.iter().flat_map(|identity| &identity.chain);
         let mut warnings: Vec<String> = chain.filter_map(|certificate| first_warning(certificate, now_ms)).collect();
-        if material.trusted.is_empty() && material.client_certificates != ClientCertificates::None {
+        if material.trusted.is_empty() && material.client_certificates != SslClientAuth::None {
             warnings.push(format!(
                 "listener {name} has no truststore, so it accepts client certificates from any public CA"
             ));
@@ -304,12 +313,12 @@ impl TlsServer {
     /// Like [`TlsServer::accept`], but the caller decides what a client without a certificate may do.
     pub async fn accept_any_client(&self, stream: Box<dyn Duplex>) -> Result<EncryptedConnection, String> {
         let in_use = self.0.load_full();
-        let config = in_use.for_any_client.get_or_init(|| in_use.material.server_demanding(false).map(Arc::new));
+        let config = in_use.optional_auth_config.get_or_init(|| in_use.material.server_config(false).map(Arc::new));
         in_use.accept(config.clone()?, RecordStream::new(&[], stream)).await
     }
 
     /// `ssl.client.auth`.
-    pub fn client_certificates(&self) -> ClientCertificates {
+    pub fn client_certificates(&self) -> SslClientAuth {
         self.0.load().material.client_certificates
     }
 }
@@ -327,7 +336,7 @@ impl InUse<ServerConfig> {
                 Some(name.ok_or_else(|| format!("no rule in ssl.principal.mapping.rules matches {full:?}"))?)
             }
         };
-        Ok((Box::new(Decrypted(stream)), name))
+        Ok((Box::new(DecryptedStream(stream)), name))
     }
 }
 
@@ -339,7 +348,7 @@ impl TlsClient {
             trusted: Vec::new(),
             protocols: vec!["TLSv1.2".into(), "TLSv1.3".into()],
             cipher_suites: Vec::new(),
-            client_certificates: ClientCertificates::None,
+            client_certificates: SslClientAuth::None,
             checks_host_names: true,
             mapping: PrincipalMapping::parse("")?,
             fingerprint: Vec::new(),
@@ -347,7 +356,7 @@ impl TlsClient {
     }
 
     pub fn new(material: TlsMaterial) -> Result<TlsClient, String> {
-        TlsEnd::build(material, TlsMaterial::client)
+        ReloadableTls::build(material, TlsMaterial::client)
     }
 
     /// Fails if this client does not trust the listener's certificate.
@@ -360,6 +369,6 @@ impl TlsClient {
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let connector = TlsConnector::from(Arc::clone(&self.0.load().config));
         let stream = RecordStream::new(&[], stream);
-        Ok(Box::new(Decrypted(connector.connect(name, stream).await?)))
+        Ok(Box::new(DecryptedStream(connector.connect(name, stream).await?)))
     }
 }

@@ -35,15 +35,15 @@ const WARNED_MAX: usize = 1000;
 
 /// The peer's role in the connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum OtherSide {
+pub enum TlsPeerRole {
     Client,
     Server,
 }
 
 /// The certificates of a trust store.
-pub struct Trust {
+pub struct TrustedCertificates {
     anchors: Vec<Anchor>,
-    is_of_system: bool,
+    is_system_store: bool,
 }
 
 struct Anchor {
@@ -52,23 +52,26 @@ struct Anchor {
     may_issue: bool,
 }
 
-impl fmt::Debug for Trust {
+impl fmt::Debug for TrustedCertificates {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} trusted certificates", self.anchors.len())
     }
 }
 
-impl Trust {
+impl TrustedCertificates {
     /// Trusts the given certificates.
-    pub fn of(trusted: &[CertificateDer<'static>]) -> Result<Trust, String> {
+    pub fn of(trusted: &[CertificateDer<'static>]) -> Result<TrustedCertificates, String> {
         let anchors = trusted.iter().cloned().map(Anchor::new).collect::<Option<_>>();
-        Ok(Trust { anchors: anchors.ok_or("the truststore has a malformed certificate")?, is_of_system: false })
+        Ok(TrustedCertificates {
+            anchors: anchors.ok_or("the truststore has a malformed certificate")?,
+            is_system_store: false,
+        })
     }
 
     /// Trusts the operating system's certificate authorities, or those in `SSL_CERT_FILE` and `SSL_CERT_DIR`.
-    pub fn of_the_system() -> Trust {
+    pub fn of_the_system() -> TrustedCertificates {
         let anchors = rustls_native_certs::load_native_certs().certs.into_iter().filter_map(Anchor::new).collect();
-        Trust { anchors, is_of_system: true }
+        TrustedCertificates { anchors, is_system_store: true }
     }
 
     /// The subject names of the trusted certificates, in DER.
@@ -81,7 +84,7 @@ impl Trust {
         &self,
         own: &CertificateDer<'_>,
         issuers: &[CertificateDer<'_>],
-        role: OtherSide,
+        role: TlsPeerRole,
         now_ms: i64,
     ) -> Result<(), CertificateError> {
         if self.anchors.is_empty() {
@@ -97,7 +100,7 @@ impl Trust {
             false if !serves(own, role)? => return Err(CertificateError::InvalidPurpose),
             false => self.path(&shown, role, now_ms)?,
         };
-        if path.iter().any(|certificate| key_strength(certificate) == Strength::Broken) {
+        if path.iter().any(|certificate| key_strength(certificate) == CryptoStrength::Broken) {
             return Err(refused("a key in the certificate chain is too short"));
         }
         let warnings = path.iter().filter_map(|certificate| first_warning(&certificate.to_der().ok()?, now_ms));
@@ -107,7 +110,7 @@ impl Trust {
 
     /// Builds the path from the peer's leaf certificate to a trusted one. Several certificate authorities may share a
     /// name, and OpenSSL would try only one of them.
-    fn path(&self, shown: &[X509], role: OtherSide, now_ms: i64) -> Result<Vec<X509>, CertificateError> {
+    fn path(&self, shown: &[X509], role: TlsPeerRole, now_ms: i64) -> Result<Vec<X509>, CertificateError> {
         let mut refusal = CertificateError::UnknownIssuer;
         let is_named =
             |anchor: &&Anchor| shown.iter().any(|one| is_same(one.issuer_name(), anchor.certificate.subject_name()));
@@ -128,7 +131,7 @@ impl Trust {
     }
 
     /// Checks the validity periods and signature digests of the certificates below the trust anchor.
-    fn check_issued(&self, issued: &[X509], role: OtherSide, now_ms: i64) -> Result<(), CertificateError> {
+    fn check_issued(&self, issued: &[X509], role: TlsPeerRole, now_ms: i64) -> Result<(), CertificateError> {
         let now = Asn1Time::from_unix(now_ms / 1000).map_err(|_| CertificateError::Expired)?;
         for certificate in issued {
             let before = |earlier: &_, later: &_| Asn1TimeRef::compare(earlier, later).is_ok_and(|order| order.is_le());
@@ -139,15 +142,15 @@ impl Trust {
                 return Err(CertificateError::Expired);
             }
             match digest_strength(certificate) {
-                Strength::Broken => {
+                CryptoStrength::Broken => {
                     return Err(refused("a certificate in the chain is signed with MD5 or another insecure algorithm"));
                 }
-                Strength::Weak if self.is_of_system && role == OtherSide::Server => {
+                CryptoStrength::Weak if self.is_system_store && role == TlsPeerRole::Server => {
                     return Err(refused(
                         "a certificate is signed with SHA-1, which is not accepted with the system truststore",
                     ));
                 }
-                Strength::Weak | Strength::Good => {}
+                CryptoStrength::Weak | CryptoStrength::Good => {}
             }
         }
         Ok(())
@@ -196,9 +199,9 @@ fn is_same(one: &X509NameRef, other: &X509NameRef) -> bool {
 }
 
 /// True if no extension forbids using the certificate in this role.
-fn serves(certificate: &[u8], role: OtherSide) -> Result<bool, CertificateError> {
+fn serves(certificate: &[u8], role: TlsPeerRole) -> Result<bool, CertificateError> {
     let fields = parsed(certificate).map_err(|_| CertificateError::BadEncoding)?;
-    let is_client = role == OtherSide::Client;
+    let is_client = role == TlsPeerRole::Client;
     // OpenSSL rejects malformed extensions.
     Ok(fields.extensions().iter().all(|extension| match extension.parsed_extension() {
         // Java has cipher suites in which the server's key only decrypts.
@@ -221,25 +224,25 @@ fn serves(certificate: &[u8], role: OtherSide) -> Result<bool, CertificateError>
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Strength {
+enum CryptoStrength {
     Broken,
     Weak,
     Good,
 }
 
-fn key_strength(certificate: &X509) -> Strength {
+fn key_strength(certificate: &X509) -> CryptoStrength {
     match certificate.public_key().map(|key| (key.id(), key.bits())) {
-        Ok((Id::RSA | Id::RSA_PSS | Id::DSA, ..1024) | (Id::EC, ..224)) | Err(_) => Strength::Broken,
-        Ok((Id::RSA | Id::RSA_PSS | Id::DSA, ..2048)) => Strength::Weak,
-        Ok(_) => Strength::Good,
+        Ok((Id::RSA | Id::RSA_PSS | Id::DSA, ..1024) | (Id::EC, ..224)) | Err(_) => CryptoStrength::Broken,
+        Ok((Id::RSA | Id::RSA_PSS | Id::DSA, ..2048)) => CryptoStrength::Weak,
+        Ok(_) => CryptoStrength::Good,
     }
 }
 
-fn digest_strength(certificate: &X509) -> Strength {
+fn digest_strength(certificate: &X509) -> CryptoStrength {
     match certificate.signature_algorithm().object().nid().signature_algorithms().map(|parts| parts.digest) {
-        None | Some(Nid::MD2 | Nid::MD4 | Nid::MD5 | Nid::MDC2 | Nid::SHA | Nid::RIPEMD160) => Strength::Broken,
-        Some(Nid::SHA1) => Strength::Weak,
-        Some(_) => Strength::Good,
+        None | Some(Nid::MD2 | Nid::MD4 | Nid::MD5 | Nid::MDC2 | Nid::SHA | Nid::RIPEMD160) => CryptoStrength::Broken,
+        Some(Nid::SHA1) => CryptoStrength::Weak,
+        Some(_) => CryptoStrength::Good,
     }
 }
 
@@ -251,8 +254,11 @@ pub fn first_warning(der: &[u8], now_ms: i64) -> Option<String> {
     let is_root = is_same(certificate.subject_name(), certificate.issuer_name())
         && parsed(der).ok()?.basic_constraints().is_ok_and(|found| found.is_some_and(|found| found.value.ca));
     let faults = [
-        (!is_root && digest_strength(&certificate) != Strength::Good, "is signed with SHA-1 or a weaker algorithm"),
-        (key_strength(&certificate) != Strength::Good, "has a weak key, such as RSA 1024"),
+        (
+            !is_root && digest_strength(&certificate) != CryptoStrength::Good,
+            "is signed with SHA-1 or a weaker algorithm",
+        ),
+        (key_strength(&certificate) != CryptoStrength::Good, "has a weak key, such as RSA 1024"),
         (certificate.not_after() < Asn1Time::from_unix(now_ms / 1000).ok()?, "has expired"),
     ];
     let faults: Vec<&str> = faults.iter().filter(|(has, _)| *has).map(|(_, fault)| *fault).collect();

@@ -8,7 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
 use super::Secret;
-use super::material::{self, End, Surroundings};
+use super::material::{self, End, JavaEnvironment};
 use super::tls::TlsClient;
 use ottla_config::{JavaOptions, security_settings};
 
@@ -48,7 +48,7 @@ impl WebAccess {
             let mut settings = security_settings(options)?;
             // Java always verifies a web server's host name, regardless of this setting.
             settings.ssl_endpoint_identification_algorithm = "https".into();
-            let material = material::read(&settings, End::Outgoing, Surroundings { java, read_file })?;
+            let material = material::read(&settings, End::Outgoing, JavaEnvironment { java, read_file })?;
             access.tls = Some(Arc::new(TlsClient::new(material)?));
         }
         Ok(access)

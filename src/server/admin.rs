@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 
-use ottla_base::env::{Duplex, Env, spawn_vital};
+use ottla_base::env::{Duplex, Env, spawn_critical};
 use ottla_partitions::Partitions;
 
 use super::backup::{BackupRequest, BackupSource};
@@ -22,7 +22,7 @@ pub const SOCKET: &str = "admin.sock";
 const LINE_BYTES_MAX: u64 = 64 << 10;
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// How often a client that has stopped sending is probed to check that it is still reading.
-const PROBE_PAUSE: Duration = Duration::from_millis(250);
+const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A command to a running broker.
 #[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
@@ -62,7 +62,7 @@ pub(super) fn serve(env: &Env, source: Arc<BackupSource>, partitions: &Partition
     };
     let of_task = env.clone();
     let partitions = partitions.clone();
-    spawn_vital(env, "admin socket", async move {
+    spawn_critical(env, "admin socket", async move {
         loop {
             match listener.accept().await {
                 Ok(stream) => serve_connection(&of_task, &source, &partitions, stream).await,
@@ -99,7 +99,7 @@ async fn disconnected(env: &Env, mut reading: impl AsyncRead + Unpin, writing: &
     // Any error surfaces in the next write.
     let _ = tokio::io::copy(&mut reading, &mut tokio::io::sink()).await;
     while writing.write_all(b" ").await.is_ok() {
-        env.sleep(PROBE_PAUSE).await;
+        env.sleep(PROBE_INTERVAL).await;
     }
 }
 

@@ -24,11 +24,11 @@ use ottla_api::{Connection, table};
 use ottla_base::env::Env;
 use ottla_base::env::memory::MemoryNetwork;
 use ottla_base::ids::KafkaUuid;
-use ottla_broker::authorizer::{Authorizer, Question, Requester};
+use ottla_broker::authorizer::{AuthorizationAction, Authorizer, Requester};
 use ottla_broker::principal::Principal;
 use ottla_config::{Config, Sources};
 use ottla_wire::generate::Generator;
-use ottla_wire::header::{self, RequestHead};
+use ottla_wire::header::{self, WireRequestHeader};
 use ottla_wire::primitives::Cursor;
 use ottla_wire::schema::{self, Field, Kind, Struct};
 
@@ -36,7 +36,7 @@ use ottla_wire::schema::{self, Field, Kind, Struct};
 struct Rule(fn(&Requester, Operation, ResourceType, &str) -> bool);
 
 impl Authorizer for Rule {
-    fn authorize(&self, requester: &Requester, request: Question<'_>) -> bool {
+    fn authorize(&self, requester: &Requester, request: AuthorizationAction<'_>) -> bool {
         self.0(requester, request.operation, request.resource_type, request.name)
     }
 
@@ -77,7 +77,7 @@ impl Client {
     /// The body of the answer; `None` if the connection is closed instead.
     async fn send(&self, api_key: i16, version: i16, body: &[u8]) -> Option<Bytes> {
         let mut frame = BytesMut::new();
-        let head = RequestHead { api_key, version, correlation_id: 1, client_id: "client".into() };
+        let head = WireRequestHeader { api_key, version, correlation_id: 1, client_id: "client".into() };
         header::put_request(&mut frame, &head);
         frame.extend_from_slice(body);
         let services = Arc::clone(self.server.services());

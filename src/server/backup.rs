@@ -16,11 +16,11 @@ use ottla_base::env::{Env, SupervisedProgress};
 use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
 use ottla_config::Config;
 use ottla_metadata::MetaStore;
-use ottla_partitions::{DiskCare, Partition, Partitions};
+use ottla_partitions::{DiskMaintenance, Partition, Partitions};
 use ottla_storage::backups::Manifest;
 use ottla_storage::backups::staging::StagedBackup;
 use ottla_storage::backups::transfer::BackupTransfer;
-use ottla_storage::dirs::{DataDir, DirCare};
+use ottla_storage::dirs::{DataDir, DirMaintenance};
 
 use super::disks::Disks;
 
@@ -28,7 +28,7 @@ use super::disks::Disks;
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(3);
 const COMMIT_PAUSE: Duration = Duration::from_millis(20);
 /// How often a running backup checks the free space of the data directories.
-const SPACE_PAUSE: Duration = Duration::from_millis(200);
+const SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// The maximum number of concurrent transfers. All but one of them are cancelled transfers that are still blocked on
 /// their destinations.
 const TRANSFERS_MAX: usize = 8;
@@ -91,13 +91,13 @@ impl BackupSource {
         let outcome = tokio::select! {
             biased;
             outcome = self.transfer(env, transfer, manifest, request) => outcome,
-            why = space_shortage(env, &staged) => Err(why),
+            why = wait_for_low_space(env, &staged) => Err(why),
             () = is_abandoned => Err("the backup was cancelled because its client has disconnected".into()),
         };
         progress.finish();
         env.priority_blocking(move || staged.release()).await;
         let manifest = outcome?;
-        let previous_ms = DiskCare(partitions).last_backup_ms();
+        let previous_ms = DiskMaintenance(partitions).last_backup_ms();
         *self.completed.lock() = Some(CompletedBackup { destination: request.to.to_owned(), previous_ms });
         self.set_last_backup_ms(env, Some(manifest.begun_ms)).await;
         Ok(manifest)
@@ -113,7 +113,8 @@ impl BackupSource {
 
     async fn set_last_backup_ms(&self, env: &Env, begun_ms: Option<WallMillis>) {
         let directories = self.directories.clone();
-        let write = move || directories.iter().for_each(|directory| DirCare(directory).set_last_backup_ms(begun_ms));
+        let write =
+            move || directories.iter().for_each(|directory| DirMaintenance(directory).set_last_backup_ms(begun_ms));
         env.priority_blocking(write).await;
     }
 
@@ -175,11 +176,11 @@ impl BackupSource {
 }
 
 /// Waits until the backup has to release the files that it keeps. Returns the reason.
-async fn space_shortage(env: &Env, staged: &Arc<StagedBackup>) -> String {
+async fn wait_for_low_space(env: &Env, staged: &Arc<StagedBackup>) -> String {
     loop {
-        env.sleep(SPACE_PAUSE).await;
+        env.sleep(SPACE_CHECK_INTERVAL).await;
         let staged = staged.clone();
-        if let Some(path) = env.priority_blocking(move || staged.endangered_directory().map(Path::to_owned)).await {
+        if let Some(path) = env.priority_blocking(move || staged.low_space_directory().map(Path::to_owned)).await {
             return format!(
                 "the backup was cancelled, because data directory {} is running out of space while the backup keeps \
                  deleted files that it has not copied yet. Free some space, or use a faster destination",

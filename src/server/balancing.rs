@@ -4,19 +4,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_api::Services;
-use ottla_base::env::spawn_vital;
+use ottla_base::env::spawn_critical;
 use ottla_config::BrokerSettings;
 use ottla_metadata::{BalancePolicy, BrokerUsage};
 
 /// The time between two reports. It grows by a millisecond for each replica, because a report examines every replica.
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
-const REPORT_RETRY: Duration = Duration::from_millis(250);
+const REPORT_BACKOFF: Duration = Duration::from_millis(250);
 
 pub(super) fn start(services: &Arc<Services>) {
     let config = services.config.clone();
     services.metadata.balance_by(move || policy(config.load().broker()));
     if services.config.load().has_role("broker") {
-        spawn_vital(&services.env, "usage reports", report_usage(services.clone()));
+        spawn_critical(&services.env, "usage reports", report_usage(services.clone()));
     }
 }
 
@@ -48,7 +48,7 @@ async fn report_usage(services: Arc<Services>) {
         }
         // A new controller has no usage data yet.
         if env.timeout(pause, images.wait_for(|image| image.controller != controller)).await.is_some() {
-            env.sleep(REPORT_RETRY).await;
+            env.sleep(REPORT_BACKOFF).await;
         }
     }
 }

@@ -7,19 +7,19 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use ottla_api::Services;
-use ottla_base::env::{Env, spawn_vital};
+use ottla_base::env::{Env, spawn_critical};
 use ottla_broker::deadlines::millis;
 use ottla_config::{Config, HttpAddress, PublicUrl, later_settings};
-use ottla_console::{Console, ConsoleParts};
+use ottla_console::{Console, ConsoleDependencies};
 use ottla_registry::SchemaRegistry;
 use ottla_security::Secret;
-use ottla_web::{OidcClient, SiteGate, SiteSettings, WebListener};
+use ottla_web::{OidcClient, SiteAuthState, SiteSettings, WebListener};
 
 const KEY: &str = "ottla.console.listener";
 
 pub(super) struct ConsolePort {
     pub listener: Arc<WebListener>,
-    gate: Arc<SiteGate>,
+    gate: Arc<SiteAuthState>,
     console: Arc<Console>,
 }
 
@@ -51,13 +51,17 @@ impl ConsolePort {
             check_open(&config, &address.host, listener.address()).map_err(|why| format!("{KEY}={wanted}: {why}"))?;
         }
         let gate = Arc::new(listener.gate(services, settings(&config))?);
-        let parts =
-            ConsoleParts { env: services.env.clone(), node: services.node.0, cluster_id: cluster_id.into(), registry };
+        let parts = ConsoleDependencies {
+            env: services.env.clone(),
+            node: services.node.0,
+            cluster_id: cluster_id.into(),
+            registry,
+        };
         Ok(Some(ConsolePort { listener: Arc::new(listener), gate, console: Console::new(parts) }))
     }
 
     pub(super) fn open(&self, env: &Env) {
-        spawn_vital(
+        spawn_critical(
             env,
             "console listener",
             Arc::clone(&self.listener).serve_site(self.console.clone(), Arc::clone(&self.gate)),

@@ -3,15 +3,15 @@
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use ottla_api::{DELAY_SERVICE, Services, in_process_client, report_delays_with};
-use ottla_base::env::spawn_vital;
+use ottla_api::{DELAY_SERVICE, Services, in_process_client, set_delay_reporter};
+use ottla_base::env::spawn_critical;
 use ottla_broker::principal::Principal;
-use ottla_delay::{DelayParts, Delays};
+use ottla_delay::{DelayDependencies, DelaySupervisor};
 
 pub(super) fn start(services: &Arc<Services>) {
     let running = Arc::downgrade(services);
     let here = (Ipv4Addr::LOCALHOST, 0).into();
-    let delays = Delays::new(DelayParts {
+    let delays = DelaySupervisor::new(DelayDependencies {
         env: services.env.clone(),
         config: services.config.clone(),
         metadata: services.metadata.clone(),
@@ -20,6 +20,6 @@ pub(super) fn start(services: &Arc<Services>) {
             Some(in_process_client(&running.upgrade()?, Principal::of_service(DELAY_SERVICE), here, DELAY_SERVICE))
         }),
     });
-    spawn_vital(&services.env, "delayed delivery", Arc::clone(&delays).run());
-    report_delays_with(services, Box::new(move || delays.report()));
+    spawn_critical(&services.env, "delayed delivery", Arc::clone(&delays).run());
+    set_delay_reporter(services, Box::new(move || delays.report()));
 }

@@ -19,11 +19,11 @@ pub(super) fn raise_limit() {
 pub(super) fn connections_max() -> usize {
     match system::open_files_limit() {
         None => usize::MAX,
-        Some(limit) => usize::try_from(of_limit(limit)).unwrap_or(usize::MAX),
+        Some(limit) => usize::try_from(connections_for_limit(limit)).unwrap_or(usize::MAX),
     }
 }
 
-fn of_limit(limit: u64) -> u64 {
+fn connections_for_limit(limit: u64) -> u64 {
     limit.saturating_sub((limit / 4).max(FILES_MIN)).max(1)
 }
 
@@ -33,6 +33,6 @@ mod tests {
 
     #[test]
     fn files_keep_their_share() {
-        assert_eq!([20, 256, 1024, 524_288].map(of_limit), [1, 156, 768, 393_216]);
+        assert_eq!([20, 256, 1024, 524_288].map(connections_for_limit), [1, 156, 768, 393_216]);
     }
 }

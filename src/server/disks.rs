@@ -12,9 +12,9 @@ use ottla_api::supported_features;
 use ottla_base::env::Env;
 use ottla_base::ids::{ClusterId, KafkaUuid};
 use ottla_config::{BrokerSettings, Config};
-use ottla_encryption::{EncryptedStore, KeyRing, KeySettings, MemoryRing, RingPlace, RootKeys};
+use ottla_encryption::{EncryptedStore, KeyRing, KeyRingLocation, KeySettings, MemoryRing, RootKeys};
 use ottla_metadata::{MemoryStore, MetaStore, MetadataRecord, write_bootstrap};
-use ottla_partitions::LostDir;
+use ottla_partitions::OfflineLogDir;
 use ottla_storage::dirs::{DataDir, DirOptions, Identity, LockedDir, NotTaken, open_repaired};
 use ottla_storage::engine::{EngineOptions, MemoryDisk, VALUE_FILE_BYTES_MAX};
 use ottla_storage::meta_store::RocksMetaStore;
@@ -26,7 +26,7 @@ use ottla_tier_store::object_store::ObjectStore;
 pub(super) struct Disks {
     pub directories: Vec<Arc<DataDir>>,
     /// The directories that could not be opened, in the order of the settings.
-    pub lost: Vec<LostDir>,
+    pub lost: Vec<OfflineLogDir>,
     pub metadata: Arc<dyn MetaStore>,
     pub cluster_id: ClusterId,
     /// The id of the directory that holds the metadata store.
@@ -83,10 +83,10 @@ impl Disks {
         for (index, path) in paths.iter().enumerate() {
             match Survey::of(path) {
                 Ok(survey) => surveys.push((index, survey)),
-                Err(failure) => lost.push(lose(index, path, None, &failure.to_string())),
+                Err(failure) => lost.push(mark_lost(index, path, None, &failure.to_string())),
             }
         }
-        let home = metadata_home(&paths, &surveys, settings, new)?;
+        let home = metadata_dir_index(&paths, &surveys, settings, new)?;
         let is_known = |survey: &Survey| survey.has_identity || survey.has_records;
         if let Some(lost) = lost.first()
             && surveys.iter().all(|(_, survey)| !survey.has_metadata)
@@ -102,17 +102,19 @@ impl Disks {
         for index in surveys.into_iter().map(|(index, _)| index) {
             match LockedDir::take(&paths[index]) {
                 Ok(directory) => locked.push((index, directory)),
-                Err(NotTaken::Unreadable(why)) if index != home => lost.push(lose(index, &paths[index], None, &why)),
+                Err(NotTaken::Unreadable(why)) if index != home => {
+                    lost.push(mark_lost(index, &paths[index], None, &why))
+                }
                 Err(why) => return Err(why),
             }
         }
-        let cluster_id = agree(env, &locked, settings, new)?;
+        let cluster_id = resolve_cluster_id(env, &locked, settings, new)?;
         let ring = take_ring(settings, &locked, &paths[home])?;
         let mut identified = Vec::new();
         for (index, mut directory) in locked {
             match identify(env, &mut directory, settings, &cluster_id, index == home) {
                 Err(NotTaken::Unreadable(why)) if index != home => {
-                    lost.push(lose(index, &paths[index], Some(directory), &why));
+                    lost.push(mark_lost(index, &paths[index], Some(directory), &why));
                 }
                 outcome => {
                     outcome?;
@@ -125,7 +127,7 @@ impl Disks {
         let options = dir_options(env, settings);
         // The metadata store is opened in parallel with the first data directory, so startup waits for the slower of
         // the two.
-        let opening = open_beside(env, &paths[home].join("metadata"), settings.ottla_unclean_start_enable)?;
+        let opening = open_in_background(env, &paths[home].join("metadata"), settings.ottla_unclean_start_enable)?;
         let opened = || opening.recv().map_err(|_| "the thread that opens the metadata store failed".to_owned())?;
         // Records without metadata are treated as data loss, so a new node creates its metadata store first.
         let early = if is_new_home { Some(opened()?) } else { None };
@@ -168,7 +170,7 @@ fn open_records(
     env: &Env,
     identified: Vec<(usize, LockedDir)>,
     open_options: OpenRecordsOptions<'_>,
-    lost: &mut Vec<LostDir>,
+    lost: &mut Vec<OfflineLogDir>,
 ) -> Result<Vec<Arc<DataDir>>, NotTaken> {
     let OpenRecordsOptions { options, has_peers, ring } = open_options;
     let mut directories = Vec::new();
@@ -186,7 +188,9 @@ fn open_records(
     if directories.is_empty() {
         return Err(failures.into_iter().map(|(.., why)| why).collect::<Vec<_>>().join("; ").into());
     }
-    lost.extend(failures.into_iter().map(|(index, locked, why)| lose(index, &locked.path.clone(), Some(locked), &why)));
+    lost.extend(
+        failures.into_iter().map(|(index, locked, why)| mark_lost(index, &locked.path.clone(), Some(locked), &why)),
+    );
     Ok(directories)
 }
 
@@ -212,13 +216,13 @@ pub(super) fn close(directories: &[Arc<DataDir>]) {
     }
 }
 
-fn lose(index: usize, path: &Path, lock: Option<LockedDir>, why: &str) -> LostDir {
+fn mark_lost(index: usize, path: &Path, lock: Option<LockedDir>, why: &str) -> OfflineLogDir {
     tracing::error!(path = %path.display(), reason = why, "log directory and its partitions are offline");
-    LostDir { index, path: path.to_owned(), lock }
+    OfflineLogDir { index, path: path.to_owned(), lock }
 }
 
 /// The index in `log.dirs` of the directory that holds the metadata, or will hold it.
-fn metadata_home(
+fn metadata_dir_index(
     paths: &[PathBuf],
     surveys: &[(usize, Survey)],
     settings: &BrokerSettings,
@@ -271,7 +275,7 @@ fn metadata_home(
         let hint = if empty.is_empty() { String::new() } else { format!(" ({})", empty.join(", ")) };
         return Err(format!(
             "log.dirs: {} contains records, but no directory contains this node's metadata{hint}. Nothing was changed. \
-             Check that all disks are mounted and listed in log.dirs. {UNCLEAN_START}",
+             Check that all disks are mounted and listed in log.dirs. {UNCLEAN_START_ADVICE}",
             shown(index)
         ));
     }
@@ -279,8 +283,8 @@ fn metadata_home(
 }
 
 /// The advice for an operator whose missing data is lost for good.
-pub(super) const UNCLEAN_START: &str = "If the data is permanently lost, set ottla.unclean.start.enable=true to start \
-                                        without that data. No other data will be deleted.";
+pub(super) const UNCLEAN_START_ADVICE: &str = "If the data is permanently lost, set ottla.unclean.start.enable=true to \
+                                        start without that data. No other data will be deleted.";
 
 /// Writes the identity of a directory that has none, and creates the subdirectories that must survive a crash.
 fn identify(
@@ -307,7 +311,7 @@ fn still_open(path: &Path, failure: &dyn std::fmt::Display) -> Option<NotTaken> 
     failure.to_string().contains("lock hold by current process").then(in_use)
 }
 
-fn open_beside(env: &Env, path: &Path, unclean: bool) -> Result<std::sync::mpsc::Receiver<OpenedStore>, String> {
+fn open_in_background(env: &Env, path: &Path, unclean: bool) -> Result<std::sync::mpsc::Receiver<OpenedStore>, String> {
     let (told, opened) = std::sync::mpsc::sync_channel(1);
     let path = path.to_owned();
     env.thread("ottla-open", move || {
@@ -330,7 +334,7 @@ fn open_beside(env: &Env, path: &Path, unclean: bool) -> Result<std::sync::mpsc:
                 "cannot read this node's metadata in {}: {failure}. Starting without the metadata would lose topics, \
                  settings and quorum votes. Nothing was changed. Restore the damaged file, or run `ottla restore` with \
                  a backup. If the other controllers are healthy and up to date, you can instead empty and reformat \
-                 this directory. {UNCLEAN_START}",
+                 this directory. {UNCLEAN_START_ADVICE}",
                 path.display()
             ))
         });
@@ -342,7 +346,7 @@ fn open_beside(env: &Env, path: &Path, unclean: bool) -> Result<std::sync::mpsc:
 }
 
 /// Returns the ID of the cluster that every directory belongs to, or the ID for a new cluster.
-fn agree(
+fn resolve_cluster_id(
     env: &Env,
     locked: &[(usize, LockedDir)],
     settings: &BrokerSettings,
@@ -457,7 +461,7 @@ impl SimulatedDisks {
         let first = (self.directory_id, self.records.clone());
         options.engine.value_file_bytes_max = self.value_file_bytes_max;
         let open_ring =
-            |source| KeyRing::open_or_create(&RootKeys::load(source)?, RingPlace::Memory(self.ring.clone()));
+            |source| KeyRing::open_or_create(&RootKeys::load(source)?, KeyRingLocation::Memory(self.ring.clone()));
         let ring = settings.root_key_source().map(open_ring).transpose().map_err(|why| why.to_string())?;
         let disks = std::iter::once(&first).chain(&self.more).zip(1..);
         let directories = disks.map(|((id, disk), number)| {

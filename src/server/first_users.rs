@@ -6,7 +6,7 @@ use std::io;
 use std::sync::Arc;
 
 use ottla_base::env::Env;
-use ottla_config::{Config, FirstUser};
+use ottla_config::{Config, InitialScramUser};
 use ottla_metadata::{MetaStore, MetadataRecord};
 use ottla_security::sasl::SaslMechanism;
 use ottla_security::scram::{ITERATIONS_MIN, ScramCredential};
@@ -30,11 +30,11 @@ pub(super) async fn add(
     written.map_err(|why| format!("cannot store the users from KAFKA_CLIENT_USERS: {why}"))
 }
 
-fn write(env: &Env, store: &dyn MetaStore, users: &[FirstUser], features: &[(String, i16)]) -> io::Result<()> {
+fn write(env: &Env, store: &dyn MetaStore, users: &[InitialScramUser], features: &[(String, i16)]) -> io::Result<()> {
     let level = |(name, level): &(String, i16)| MetadataRecord::FeatureLevel { name: name.clone(), level: *level };
     let mut records = ottla_metadata::read_bootstrap(store)?.unwrap_or_else(|| features.iter().map(level).collect());
     let count = records.len();
-    for FirstUser { name, password, mechanism } in users {
+    for InitialScramUser { name, password, mechanism } in users {
         let Some(SaslMechanism::Scram(mechanism)) = SaslMechanism::named(mechanism) else { continue };
         let is_same = |record: &MetadataRecord| match record {
             MetadataRecord::ScramCredential { user, mechanism: of, .. } => user == name && *of == mechanism,

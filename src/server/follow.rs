@@ -22,14 +22,14 @@ use ottla_coordinator::group::DeleteTopicOffsets;
 use ottla_coordinator::share::DeleteTopicShareState;
 use ottla_coordinator::{Coordinators, GroupCoordinator, Journal, ShareCoordinator};
 use ottla_metadata::{ClusterImage, ResourceKind, Topics};
-use ottla_partitions::{DiskCare, Fetchers, Partition, PartitionEvent, Partitions, Reconciler, TopicKeys};
+use ottla_partitions::{DiskMaintenance, Fetchers, Partition, PartitionEvent, Partitions, Reconciler, TopicKeys};
 
 /// The maximum number of rounds in which shards delete the offsets of deleted topics. Each round writes one batch of
 /// tombstones.
 const DELETE_ROUNDS_MAX: usize = 1000;
 
 /// The pause before a key ring that could not be written is tried again.
-const KEYS_PAUSE: Duration = Duration::from_secs(1);
+const KEY_RING_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Makes every shard delete the offsets of deleted topics. A shard that is loading keeps them until they expire.
 async fn delete_offsets(groups: GroupCoordinator, deleted: DeleteTopicOffsets) {
@@ -116,14 +116,16 @@ impl ImageFollower {
                 tokio::select! {
                     biased;
                     _ = images.changed() => images.mark_changed(),
-                    () = self.env.sleep(KEYS_PAUSE) => self.keys.prepare().await,
+                    () = self.env.sleep(KEY_RING_BACKOFF) => self.keys.prepare().await,
                 }
             }
             loop {
                 tokio::select! {
                     biased;
                     changed = images.changed() => if changed.is_ok() { break } else { return },
-                    resumed = DiskCare(&partitions).withdrawal_changes() => self.follow_withdrawals(&image, resumed),
+                    resumed = DiskMaintenance(&partitions).withdrawal_changes() => {
+                        self.apply_withdrawals(&image, resumed)
+                    }
                 }
             }
         }
@@ -131,7 +133,7 @@ impl ImageFollower {
 
     /// A coordinator unloads when its partition rejects a read or a write, so it must reload when the partition has
     /// `resumed`.
-    fn follow_withdrawals(&mut self, image: &ClusterImage, resumed: Vec<Arc<Partition>>) {
+    fn apply_withdrawals(&mut self, image: &ClusterImage, resumed: Vec<Arc<Partition>>) {
         for partition in resumed {
             if let Some(epoch) = partition.leader_epoch() {
                 self.change_leadership(PartitionEvent::Leading(partition, epoch));
@@ -142,17 +144,17 @@ impl ImageFollower {
 
     /// Applies one image.
     pub(super) async fn follow(&mut self, image: &ClusterImage) {
-        self.follow_settings(image);
+        self.apply_settings(image);
         self.quotas.follow(&image.client_quotas);
         self.keys.follow(image, self.config.load_full()).await;
         for event in self.reconciler.reconcile(image) {
             self.change_leadership(event);
         }
         self.fetchers.follow(image);
-        self.follow_deletions(image);
+        self.apply_deletions(image);
     }
 
-    fn follow_settings(&mut self, image: &ClusterImage) {
+    fn apply_settings(&mut self, image: &ClusterImage) {
         let of = |name: &str| image.settings.of(ResourceKind::Broker, name);
         let dynamic = (of(""), of(&self.node.to_string()));
         if dynamic != self.dynamic {
@@ -177,7 +179,7 @@ impl ImageFollower {
     }
 
     /// Deletes the committed offsets and the share group delivery state of deleted topics.
-    fn follow_deletions(&mut self, image: &ClusterImage) {
+    fn apply_deletions(&mut self, image: &ClusterImage) {
         let gone = image.topics.changes_since(&self.topics).gone.into_iter();
         let theirs = gone.filter(|topic| !internal_topics::is_internal(&topic.name));
         let deleted: Vec<(TopicName, TopicId)> = theirs.map(|topic| (topic.name.clone(), topic.id)).collect();

@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_api::{Services, in_process_client};
-use ottla_base::env::spawn_vital;
+use ottla_base::env::spawn_critical;
 use ottla_base::ids::TopicName;
 use ottla_broker::principal::Principal;
-use ottla_client::diagnostics::{TransactionStanding, abort_write, judge_transactions};
+use ottla_client::diagnostics::{TransactionLiveness, abort_write, evaluate_transactions};
 use ottla_client::{ClientError, KafkaClient};
 use ottla_metadata::{MirroredTopic, is_restored_producer};
 use ottla_monitoring::{Collector, report_hanging_transactions};
@@ -26,7 +26,7 @@ const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(60);
 /// Starts the task. A simulation has checkers of its own.
 pub(super) fn start(services: &Arc<Services>, collector: &Arc<Collector>) {
     if services.config.load().has_role("broker") && !services.env.is_simulated() {
-        spawn_vital(&services.env, "hanging transactions", run(services.clone(), collector.clone()));
+        spawn_critical(&services.env, "hanging transactions", run(services.clone(), collector.clone()));
     }
 }
 
@@ -67,14 +67,14 @@ async fn check(
     topics: &BTreeSet<TopicName>,
 ) -> Result<Vec<String>, ClientError> {
     let names: Vec<&str> = topics.iter().map(|name| &**name).collect();
-    let found = judge_transactions(client, &names).await?;
+    let found = evaluate_transactions(client, &names).await?;
     let image = services.metadata.image();
     let is_late = services.env.now() >= services.partitions.replication().began + COORDINATOR_TIMEOUT;
     let mut hanging = Vec::new();
     for mut transaction in found.transactions {
         let producer = transaction.producer_id;
         let is_restored = is_restored_producer(&image, producer);
-        let is_abandoned = is_restored && is_late && transaction.standing == TransactionStanding::Unknown;
+        let is_abandoned = is_restored && is_late && transaction.standing == TransactionLiveness::Unknown;
         if !transaction.is_hanging() && !is_abandoned {
             continue;
         }

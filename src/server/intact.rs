@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use super::disks::UNCLEAN_START;
+use super::disks::UNCLEAN_START_ADVICE;
 use ottla_base::ids::KafkaUuid;
 use ottla_metadata::{ClusterImage, directory};
 use ottla_partitions::{DirRegistration, Partitions};
@@ -20,7 +20,7 @@ pub(super) fn check(partitions: &Partitions, image: &ClusterImage) -> Result<(),
     let stored = partitions.log_dirs().registrations();
     let found = stale(&stored).or_else(|| forgotten(&stored, image)).or_else(|| missing(partitions, &stored, image));
     match found {
-        Some(problem) => Err(format!("log.dirs: {problem} Nothing was changed. {UNCLEAN_START}")),
+        Some(problem) => Err(format!("log.dirs: {problem} Nothing was changed. {UNCLEAN_START_ADVICE}")),
         None => Ok(()),
     }
 }

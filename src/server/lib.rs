@@ -59,24 +59,24 @@ pub use memory::workers_max;
 pub use stopping::AfterStop;
 
 use ottla_api::{ServiceParts, Services, supported_features};
-use ottla_base::env::{BoxFuture, Env, spawn_vital, vital_failure};
+use ottla_base::env::{BoxFuture, Env, critical_failure, spawn_critical};
 use ottla_base::ids::{BrokerId, ClusterId, KafkaUuid, internal_topics};
 use ottla_broker::principal::Principal;
 use ottla_client::KafkaClient;
-use ottla_config::{BrokerSettings, Config, Loaded};
+use ottla_config::{BrokerSettings, Config, LoadedConfig};
 use ottla_coordinator::{CoordinatorOptions, GroupCoordinator, ShareCoordinator, TransactionCoordinator};
 use ottla_encryption::fingerprints;
 use ottla_erasure::Eraser;
 use ottla_metadata::gate::capabilities::{Capability, declarations, root_key_declaration};
 use ottla_metadata::{
-    BrokerProfile, ControllerSettings, Endpoint, FeatureRanges, MetaStore, Metadata, MetadataOptions, QuorumRequest,
-    ResourceKind, Rules, SettingMap, TokenLifetimes, TopicDefaults, read_bootstrap,
+    BrokerProfile, ControllerRules, ControllerSettings, Endpoint, FeatureRanges, MetaStore, Metadata, MetadataOptions,
+    QuorumRequest, ResourceKind, SettingMap, TokenLifetimes, TopicDefaults, read_bootstrap,
 };
 use ottla_monitoring::{Collector, Health, broker_state};
 use ottla_network::{Listeners, Network, NetworkLimits, dispatch_to};
 use ottla_partitions::{
-    Cleaner, DirectoryReports, DiskCare, DiskWatch, IsrChanges, Moves, Partitions, Reconciler, ReplicationContext,
-    RetentionSweep, StorageUpkeep, shrink_isrs,
+    Cleaner, DirectoryReports, DiskMaintenance, DiskMonitor, IsrChanges, LogDirMover, Partitions, Reconciler,
+    ReplicationContext, RetentionSweep, StorageMaintenanceTask, shrink_isrs,
 };
 use ottla_security::listeners::OutgoingSecurity;
 use ottla_storage::dirs::{LastRegistration, NotTaken};
@@ -89,18 +89,18 @@ use unsynced::UnsyncedStore;
 use web_services::WebServices;
 
 /// How long a shutdown waits for requests in flight.
-const GRACE: Duration = Duration::from_secs(2);
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
 
 /// How long startup waits for the locks of the data directories, and the polling interval.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
-const LOCK_PAUSE: Duration = Duration::from_millis(20);
+const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The setting that a new cluster inherits from the configuration file of its first node.
 const MIN_ISR: &str = "min.insync.replicas";
 
 /// What a broker is started with.
 pub struct Start {
-    pub loaded: Loaded,
+    pub loaded: LoadedConfig,
     /// `CLUSTER_ID` of the official image: the id of a new cluster.
     pub cluster_id: Option<String>,
     /// Whether to log the listener addresses and the durability of acknowledgements.
@@ -132,7 +132,7 @@ pub struct Server {
 impl Server {
     /// Starts a broker on the disks its settings name. The error is a sentence for the operator.
     pub async fn start(env: Env, start: Start) -> Result<Server, String> {
-        start_with_notice(env, start, &|| {}).await
+        start_with_callback(env, start, &|| {}).await
     }
 
     /// Starts a broker with disposable data, whose metadata is never synced. `seen` is called before any request is
@@ -159,7 +159,7 @@ impl Server {
             descriptors::raise_limit();
             let config = &start.loaded.config;
             memory::divide(&env, config, ottla_storage::idle_memory::limit());
-            let new = NewNode { cluster_id: start.cluster_id.clone(), has_peers: quorum::is_one_of_several(config) };
+            let new = NewNode { cluster_id: start.cluster_id.clone(), has_peers: quorum::is_multi_node(config) };
             let disks = Box::pin(open_disks(&env, config.broker().clone(), new)).await?;
             let directories = disks.directories.clone();
             let disks = Disks { metadata: wrap(disks.metadata), ..disks };
@@ -229,7 +229,7 @@ impl Server {
         let mut follower = ImageFollower::new(&services, reconciler);
         follower.follow(&metadata.image()).await;
         let settings = follower.settings();
-        spawn_vital(&env, "metadata follower", follower.run(metadata.watch()));
+        spawn_critical(&env, "metadata follower", follower.run(metadata.watch()));
         start_partition_tasks(&services);
         let health = health(&services, disks.metadata, &addresses).await?;
         let web = Box::pin(WebServices::bind(&services, registry, &cluster_id, start.announce)).await?;
@@ -237,8 +237,8 @@ impl Server {
         let (collector, metrics_address) = observe(&services, &network, &web, health, start.announce).await?;
         let lifecycle = is_broker.then(|| Lifecycle::of(&services, settings).start());
         if let Some(lifecycle) = &lifecycle {
-            spawn_vital(&env, "broker state", show_state(lifecycle.states(), collector.clone()));
-            until_leading(lifecycle, &services).await?;
+            spawn_critical(&env, "broker state", report_state(lifecycle.states(), collector.clone()));
+            wait_until_serving(lifecycle, &services).await?;
         } else {
             collector.state.store(broker_state::RUNNING, Ordering::Relaxed);
         }
@@ -281,9 +281,9 @@ impl Server {
     pub async fn failed(&self) -> String {
         tokio::select! {
             biased;
-            why = vital_failure(&self.env) => why,
+            why = critical_failure(&self.env) => why,
             why = self.services.metadata.ended() => why,
-            why = stopping::disks_failed(&self.services) => why,
+            why = stopping::wait_for_disk_failure(&self.services) => why,
             why = async {
                 match &self.lifecycle {
                     Some(lifecycle) => lifecycle.failed().await,
@@ -306,7 +306,7 @@ impl Server {
         if let Some(lifecycle) = self.lifecycle.as_ref().filter(|_| self.is_shutdown_controlled()) {
             lifecycle.shut_down().await;
         }
-        self.network.stop(GRACE).await;
+        self.network.stop(SHUTDOWN_GRACE).await;
         Box::pin(stopping::close_disks(&self.services)).await;
         self.env.abort_all();
     }
@@ -319,7 +319,7 @@ impl Server {
 }
 
 /// Like [`Server::start`]. `opens` is called just before the broker accepts clients and reports that it is ready.
-pub async fn start_with_notice(env: Env, start: Start, opens: &(dyn Fn() + Sync)) -> Result<Server, String> {
+pub async fn start_with_callback(env: Env, start: Start, opens: &(dyn Fn() + Sync)) -> Result<Server, String> {
     let hooks = StartHooks { seen: &|_| {}, opens, given_up: Box::pin(pending()) };
     Server::start_on_disks(env, start, |store| store, hooks).await
 }
@@ -336,12 +336,12 @@ pub fn start_durable<'a>(
 
 /// Waits until the broker is unfenced and its partitions have their roles. Before that, a consumer would see the high
 /// watermarks that were last stored, and miss the last records from before a crash.
-async fn until_leading(lifecycle: &LifecycleHandle, services: &Services) -> Result<(), String> {
+async fn wait_until_serving(lifecycle: &LifecycleHandle, services: &Services) -> Result<(), String> {
     lifecycle.running().await?;
     services.reconciled().await;
     // An unclean start accepts an outdated key ring.
     if services.config.load().broker().ottla_unclean_start_enable && services.partitions.key_ring().is_some() {
-        DiskCare(&services.partitions).inspect_all_logs();
+        DiskMaintenance(&services.partitions).inspect_all_logs();
     }
     Ok(())
 }
@@ -360,14 +360,14 @@ async fn start_reconciler(
 
 /// Serves requests, and applies the connection settings as they change.
 fn serve(services: &Arc<Services>, listeners: Listeners, settings: watch::Receiver<Arc<Config>>) -> Network {
-    let limits = limits_of(&services.config.load());
+    let limits = network_limits(&services.config.load());
     let quotas = services.quotas.clone();
     let limits = NetworkLimits { in_flight_bytes_max: services.env.memory().shares().request_bytes, ..limits };
     let listeners = listeners.secured(&services.logins.settings.listeners).reporting_to(&services.refusals);
-    let listeners = listeners.behind_proxies(&services.config.load());
+    let listeners = listeners.with_proxy_protocol(&services.config.load());
     let network = listeners.serve(limits, quotas, dispatch_to(services.clone()));
     security::follow(services, settings.clone());
-    spawn_vital(&services.env, "connection limits", limit(network.clone(), settings));
+    spawn_critical(&services.env, "connection limits", limit(network.clone(), settings));
     network
 }
 
@@ -377,42 +377,42 @@ fn start_partition_tasks(services: &Arc<Services>) {
     let partitions = &services.partitions;
     let config = &services.config;
     let sweep = RetentionSweep { env: env.clone(), partitions: partitions.clone(), config: config.clone() };
-    spawn_vital(env, "producer expiration", sweep.clone().forget_producers());
-    spawn_vital(env, "retention", sweep.run());
-    spawn_vital(env, "disk space", DiskWatch { env: env.clone(), partitions: partitions.clone() }.run());
-    spawn_vital(
+    spawn_critical(env, "producer expiration", sweep.clone().forget_producers());
+    spawn_critical(env, "retention", sweep.run());
+    spawn_critical(env, "disk space", DiskMonitor { env: env.clone(), partitions: partitions.clone() }.run());
+    spawn_critical(
         env,
         "storage maintenance",
-        StorageUpkeep { env: env.clone(), partitions: partitions.clone(), config: config.clone() }.run(),
+        StorageMaintenanceTask { env: env.clone(), partitions: partitions.clone(), config: config.clone() }.run(),
     );
-    spawn_vital(
+    spawn_critical(
         env,
         "replica moves",
-        Moves { env: env.clone(), partitions: partitions.clone(), config: config.clone() }.run(),
+        LogDirMover { env: env.clone(), partitions: partitions.clone(), config: config.clone() }.run(),
     );
     let metadata = services.metadata.clone();
-    spawn_vital(
+    spawn_critical(
         env,
         "erasure",
         Eraser { env: env.clone(), config: config.clone(), metadata, partitions: partitions.clone() }.run(),
     );
-    spawn_vital(env, "ISR expiration", shrink_isrs(env.clone(), partitions.clone()));
-    spawn_vital(env, "share state", services.share_state.clone().prune());
-    spawn_vital(env, "share connections", services.share_groups.clone().follow_connections());
-    spawn_vital(
+    spawn_critical(env, "ISR expiration", shrink_isrs(env.clone(), partitions.clone()));
+    spawn_critical(env, "share state", services.share_state.clone().prune());
+    spawn_critical(env, "share connections", services.share_groups.clone().follow_connections());
+    spawn_critical(
         env,
         "controller reports",
         report_to_controller(env.clone(), partitions.clone(), services.metadata.clone()),
     );
-    DiskCare(partitions).start(&services.connector, &services.metadata, config);
+    DiskMaintenance(partitions).start(&services.connector, &services.metadata, config);
     balancing::start(services);
     if config.load().has_role("broker") {
         mirrors::start(services);
         delays::start(services);
-        spawn_vital(env, "job archive", ottla_api::keep_job_archive(services.clone()));
+        spawn_critical(env, "job archive", ottla_api::run_job_archiver(services.clone()));
     }
     if config.load().broker().log_cleaner_enable {
-        spawn_vital(
+        spawn_critical(
             env,
             "log cleaner",
             Cleaner { env: env.clone(), partitions: partitions.clone(), config: config.clone() }.run(),
@@ -421,7 +421,7 @@ fn start_partition_tasks(services: &Arc<Services>) {
 }
 
 /// Shows the state of the broker in its metrics; never returns while the broker runs.
-async fn show_state(mut states: watch::Receiver<LifecycleState>, collector: Arc<Collector>) {
+async fn report_state(mut states: watch::Receiver<LifecycleState>, collector: Arc<Collector>) {
     loop {
         let state = match &*states.borrow_and_update() {
             LifecycleState::Registering => broker_state::STARTING,
@@ -446,7 +446,7 @@ async fn report_to_controller(env: Env, partitions: Partitions, metadata: Metada
 }
 
 /// The configured network limits, with connections capped so that enough file descriptors remain for data files.
-fn limits_of(config: &Config) -> NetworkLimits {
+fn network_limits(config: &Config) -> NetworkLimits {
     let limits = NetworkLimits::of(config);
     NetworkLimits { connections_max: limits.connections_max.min(descriptors::connections_max()), ..limits }
 }
@@ -455,7 +455,7 @@ fn limits_of(config: &Config) -> NetworkLimits {
 async fn limit(network: Network, mut settings: watch::Receiver<Arc<Config>>) {
     loop {
         let config = settings.borrow_and_update().clone();
-        network.limit(limits_of(&config));
+        network.limit(network_limits(&config));
         if settings.changed().await.is_err() {
             return;
         }
@@ -470,7 +470,7 @@ async fn open_disks(env: &Env, settings: BrokerSettings, new: NewNode) -> Result
         let settings = settings.clone();
         let new = new.clone();
         match env.blocking(move || Disks::open(&of_disks, &settings, &new)).await {
-            Err(NotTaken::InUse(_)) if env.now() < deadline => env.sleep(LOCK_PAUSE).await,
+            Err(NotTaken::InUse(_)) if env.now() < deadline => env.sleep(LOCK_POLL_INTERVAL).await,
             Err(not_taken) => return Err(not_taken.why()),
             Ok(disks) => return Ok(disks),
         }
@@ -539,7 +539,7 @@ async fn start_metadata(
     let bootstrap_features = supported.iter().filter(|feature| feature.initial > 0);
     let bootstrap_features: Vec<_> =
         bootstrap_features.map(|feature| (feature.name.to_owned(), feature.initial)).collect();
-    let quorum = quorum::settings_on(config, addresses, disk.id);
+    let quorum = quorum::settings_for_directory(config, addresses, disk.id);
     restored::recover(env, partitions, &disk.store, &quorum, config.has_role("broker")).await?;
     first_users::add(env, config, &disk.store, &bootstrap_features).await?;
     let topic_defaults = TopicDefaults {
@@ -571,7 +571,7 @@ async fn start_metadata(
         // The minimum ISR is a cluster-wide setting, not a per-broker one (KIP-966). Kafka also stores it in the
         // metadata.
         bootstrap_settings: SettingMap::from([(MIN_ISR.to_owned(), broker.min_insync_replicas.to_string())]),
-        rules: Rules { topic_defaults, settings_check, controller: controller_settings(config) },
+        rules: ControllerRules { topic_defaults, settings_check, controller: controller_settings(config) },
         security: security.clone(),
         snapshot_log_bytes: disk.snapshot_log_bytes,
     };
@@ -602,7 +602,7 @@ async fn check_data(
     }
     let partitions = partitions.clone();
     let image = metadata.image();
-    if config.broker().ottla_unclean_start_enable || quorum::is_one_of_several(config) || image.brokers.len() > 1 {
+    if config.broker().ottla_unclean_start_enable || quorum::is_multi_node(config) || image.brokers.len() > 1 {
         return Ok(());
     }
     env.blocking(move || intact::check(&partitions, &image)).await
@@ -696,13 +696,13 @@ async fn observe(
     collector.further.get_or_init(|| Box::new(move || web.readings()));
     let address = serve_metrics(env, &config, &collector).await?;
     if !env.is_simulated() || announces || address.is_some() {
-        spawn_vital(env, "health", collector.clone().watch());
+        spawn_critical(env, "health", collector.clone().watch());
     }
     collector.serve_admin_requests();
     hanging_transactions::start(services, &collector);
     // A simulation runs for hours of simulated time, and does not need the history.
     if !env.is_simulated() {
-        spawn_vital(env, "history", collector.clone().keep_history());
+        spawn_critical(env, "history", collector.clone().record_history());
     }
     Ok((collector, address))
 }
@@ -719,7 +719,7 @@ async fn serve_metrics(env: &Env, config: &Config, collector: &Arc<Collector>) -
     match env.net().bind(host.trim_matches(['[', ']']), port).await {
         Ok(listener) => {
             let address = listener.local_addr().map_err(|failure| format!("{KEY}={wanted}: {failure}"))?;
-            spawn_vital(env, "metrics listener", ottla_monitoring::serve(env.clone(), listener, collector.clone()));
+            spawn_critical(env, "metrics listener", ottla_monitoring::serve(env.clone(), listener, collector.clone()));
             Ok(Some(address))
         }
         // A second broker on one machine must not fail because of the default port.

@@ -15,22 +15,24 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use ottla_api::Services;
-use ottla_base::env::{Env, spawn_vital};
+use ottla_base::env::{Env, spawn_critical};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::KafkaUuid;
 use ottla_config::Config;
-use ottla_metadata::{Heartbeat, Metadata, Registration, directory, incarnation_under, lock_of, removed_incarnation};
-use ottla_partitions::{DiskCare, Partitions};
+use ottla_metadata::{
+    Heartbeat, Metadata, Registration, directory, incarnation_for_lock, lock_of, removed_incarnation,
+};
+use ottla_partitions::{DiskMaintenance, Partitions};
 use ottla_peer::Connector;
 use ottla_storage::dirs::LastRegistration;
 
 /// Pause before a failed request is retried; it doubles up to the interval of heartbeats.
 const RETRY: Duration = Duration::from_millis(20);
 
-/// The maximum back-off between registration attempts while there is no controller. `REFUSAL_RETRY_MAX` applies after a
-/// rejection.
-const ELECTION_RETRY_MAX: Duration = Duration::from_millis(100);
-const REFUSAL_RETRY_MAX: Duration = Duration::from_secs(1);
+/// The maximum back-off between registration attempts while there is no controller. `REFUSAL_BACKOFF_MAX` applies after
+/// a rejection.
+const ELECTION_BACKOFF_MAX: Duration = Duration::from_millis(100);
+const REFUSAL_BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 /// Interval of heartbeats during a controlled shutdown.
 const SHUTDOWN_INTERVAL: Duration = Duration::from_millis(50);
@@ -143,7 +145,7 @@ impl Lifecycle {
         let (shut_down, shutting_down) = watch::channel(false);
         let (state, states) = watch::channel(LifecycleState::Registering);
         let env = self.env.clone();
-        spawn_vital(&env, "broker lifecycle", LifecycleTask { of: self, shutting_down, state }.run());
+        spawn_critical(&env, "broker lifecycle", LifecycleTask { of: self, shutting_down, state }.run());
         LifecycleHandle { state: states, shut_down }
     }
 }
@@ -155,7 +157,7 @@ struct LifecycleTask {
 }
 
 /// Why the broker stops sending heartbeats with its epoch.
-enum EpochEnd {
+enum EpochEndReason {
     /// The controller does not know this epoch: the broker has to register again.
     StaleEpoch,
     Removed,
@@ -171,13 +173,13 @@ impl LifecycleTask {
                 Err(end) => end,
             };
             match end {
-                EpochEnd::StaleEpoch => {
+                EpochEndReason::StaleEpoch => {
                     if !self.of.is_draining() {
                         tracing::warn!("stale broker epoch, registering again with the controller");
                     }
                     self.state.send_replace(LifecycleState::Registering);
                 }
-                EpochEnd::Removed => {
+                EpochEndReason::Removed => {
                     tracing::info!("this broker was drained and removed from the cluster; it can be stopped");
                     self.state.send_replace(LifecycleState::Removed);
                     // If the sender was dropped, the node is shutting down too.
@@ -185,11 +187,11 @@ impl LifecycleTask {
                     self.state.send_replace(LifecycleState::ShutDown);
                     return;
                 }
-                EpochEnd::ShutDown => {
+                EpochEndReason::ShutDown => {
                     self.state.send_replace(LifecycleState::ShutDown);
                     return;
                 }
-                EpochEnd::Failed(why) => {
+                EpochEndReason::Failed(why) => {
                     self.state.send_replace(LifecycleState::Failed(why));
                     return;
                 }
@@ -203,7 +205,7 @@ impl LifecycleTask {
     }
 
     /// Registers; returns the broker epoch.
-    async fn register(&mut self) -> Result<i64, EpochEnd> {
+    async fn register(&mut self) -> Result<i64, EpochEndReason> {
         let Lifecycle { env, metadata, partitions, .. } = &self.of;
         let timeout = self.of.config().broker().initial_broker_registration_timeout_ms;
         let deadline = env.now() + Duration::from_millis(u64::try_from(timeout).unwrap_or(0));
@@ -223,17 +225,19 @@ impl LifecycleTask {
                 Err(refused) => refused,
             };
             if refused.code == ErrorCode::BrokerIdNotRegistered {
-                return Err(EpochEnd::Removed);
+                return Err(EpochEndReason::Removed);
             }
             if is_final(refused.code) {
-                return Err(EpochEnd::Failed(format!("the controller rejected this broker's registration: {refused}")));
+                return Err(EpochEndReason::Failed(format!(
+                    "the controller rejected this broker's registration: {refused}"
+                )));
             }
             if env.now() >= deadline {
                 let why = format!(
                     "unable to register with a controller within initial.broker.registration.timeout.ms={timeout}: \
                      {refused}"
                 );
-                return Err(EpochEnd::Failed(why));
+                return Err(EpochEndReason::Failed(why));
             }
             if refused.code == ErrorCode::DuplicateBrokerRegistration && !std::mem::replace(&mut warned, true) {
                 tracing::warn!(
@@ -245,21 +249,21 @@ impl LifecycleTask {
                 tracing::info!(why = %refused, "unable to register with the controller yet, retrying");
             }
             if *self.shutting_down.borrow() {
-                return Err(EpochEnd::ShutDown);
+                return Err(EpochEndReason::ShutDown);
             }
             tokio::select! {
                 biased;
                 // Until the broker is registered, only this task notices that the metadata quorum has failed.
-                why = metadata.ended() => return Err(EpochEnd::Failed(why)),
+                why = metadata.ended() => return Err(EpochEndReason::Failed(why)),
                 () = env.sleep(pause) => {}
             }
             let is_refused = refused.code != ErrorCode::NotController;
-            pause = (pause * 2).min(if is_refused { REFUSAL_RETRY_MAX } else { ELECTION_RETRY_MAX });
+            pause = (pause * 2).min(if is_refused { REFUSAL_BACKOFF_MAX } else { ELECTION_BACKOFF_MAX });
         }
     }
 
     /// Sends heartbeats until the epoch ends.
-    async fn send_heartbeats(&mut self, epoch: i64) -> EpochEnd {
+    async fn send_heartbeats(&mut self, epoch: i64) -> EpochEndReason {
         self.state.send_replace(LifecycleState::Recovering);
         self.of.partitions.reconciled_to(epoch + 1).await;
         self.complete_logs().await;
@@ -276,7 +280,7 @@ impl LifecycleTask {
             let heartbeat = self.heartbeat(epoch, want_shut_down);
             let want_fence = heartbeat.want_fence;
             let next = match self.of.metadata.heartbeat(heartbeat).await {
-                Ok(response) if response.shut_down && want_shut_down => return EpochEnd::ShutDown,
+                Ok(response) if response.shut_down && want_shut_down => return EpochEndReason::ShutDown,
                 Ok(response) => {
                     responded_at = self.of.env.now();
                     pause = RETRY;
@@ -294,9 +298,11 @@ impl LifecycleTask {
                 }
                 Err(refused) => match refused.code {
                     ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered if want_shut_down => {
-                        return EpochEnd::ShutDown;
+                        return EpochEndReason::ShutDown;
                     }
-                    ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered => return EpochEnd::StaleEpoch,
+                    ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered => {
+                        return EpochEndReason::StaleEpoch;
+                    }
                     _ => {
                         tracing::debug!(why = %refused, "unable to send a heartbeat");
                         let wait = pause;
@@ -309,7 +315,7 @@ impl LifecycleTask {
                 let now = self.of.env.now();
                 if now - responded_at > NO_CONTROLLER_TIMEOUT || now - since > SHUTDOWN_TIMEOUT {
                     tracing::warn!("no controller responded, skipping controlled shutdown");
-                    return EpochEnd::ShutDown;
+                    return EpochEndReason::ShutDown;
                 }
             }
             self.wait(next, want_shut_down).await;
@@ -325,7 +331,7 @@ impl LifecycleTask {
         let is_stopping = async move { shutting_down.wait_for(|is_stopping| *is_stopping).await.is_ok() };
         tokio::select! {
             biased;
-            () = DiskCare(partitions).complete_logs(connector, metadata, &config) => {}
+            () = DiskMaintenance(partitions).complete_logs(connector, metadata, &config) => {}
             true = is_stopping => {}
         }
     }
@@ -360,13 +366,13 @@ impl LifecycleTask {
             epoch,
             metadata_offset: partitions.reconciled() - 1,
             // With frozen metadata, it would not serve the partitions that it is elected for.
-            want_fence: DiskCare(partitions).is_metadata_stalled(),
+            want_fence: DiskMaintenance(partitions).is_metadata_stalled(),
             want_shut_down,
             offline_dirs: partitions.log_dirs().failed(),
             cordoned_dirs: Some(match metadata.image().features.has_cordoned_dirs() {
                 true => {
                     let mut cordoned = partitions.log_dirs().cordoned(&self.of.config());
-                    cordoned.extend(DiskCare(partitions).is_full().then_some(directory::ALL_FULL));
+                    cordoned.extend(DiskMaintenance(partitions).is_full().then_some(directory::ALL_FULL));
                     cordoned
                 }
                 false => Vec::new(),
@@ -407,7 +413,7 @@ pub(super) fn incarnation(env: &Env, remembered: Option<LastRegistration>, lock:
         {
             begun
         }
-        _ => lock.map_or_else(|| env.random_uuid(), |lock| incarnation_under(lock, env.random_uuid())),
+        _ => lock.map_or_else(|| env.random_uuid(), |lock| incarnation_for_lock(lock, env.random_uuid())),
     }
 }
 

@@ -5,11 +5,15 @@ use std::net::SocketAddr;
 
 use ottla_base::ids::{BrokerId, KafkaUuid};
 use ottla_config::Config;
-use ottla_metadata::{MemberEndpoint, QuorumSettings, Timing};
+use ottla_metadata::{MemberEndpoint, QuorumSettings, QuorumTimeouts};
 use ottla_peer::Address;
 
 /// Like [`settings`], but includes whether the operator has confirmed the metadata `directory`.
-pub(super) fn settings_on(config: &Config, addresses: &[(String, SocketAddr)], directory: KafkaUuid) -> QuorumSettings {
+pub(super) fn settings_for_directory(
+    config: &Config,
+    addresses: &[(String, SocketAddr)],
+    directory: KafkaUuid,
+) -> QuorumSettings {
     let confirmed = config.broker().ottla_confirmed_directory_id.as_deref();
     let is_confirmed = confirmed.map(|id| id == "any" || KafkaUuid::parse(id) == Some(directory));
     // Startup itself writes the initial users, as a manual format would.
@@ -33,7 +37,7 @@ pub(super) fn settings(config: &Config, addresses: &[(String, SocketAddr)]) -> Q
         auto_join: config.broker().controller_quorum_auto_join_enable,
         formatted: false,
         unconfirmed: None,
-        timing: Timing::noticing_within(timeout_ms),
+        timing: QuorumTimeouts::noticing_within(timeout_ms),
     }
 }
 
@@ -51,6 +55,6 @@ fn endpoints(config: &Config, addresses: &[(String, SocketAddr)]) -> Vec<MemberE
 }
 
 /// True if the cluster has other nodes, so that this one must not choose the id of a new cluster.
-pub(super) fn is_one_of_several(config: &Config) -> bool {
+pub(super) fn is_multi_node(config: &Config) -> bool {
     !config.is_alone()
 }

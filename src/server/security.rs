@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use super::token_keys;
 use ottla_api::Services;
-use ottla_base::env::{BoxFuture, Env, spawn_vital};
+use ottla_base::env::{BoxFuture, Env, spawn_critical};
 use ottla_config::Config;
 use ottla_encryption::RootKeys;
 use ottla_peer::{kerberos, tokens};
@@ -72,9 +72,9 @@ pub(super) fn follow(services: &Arc<Services>, mut settings: watch::Receiver<Arc
     let services = services.clone();
     services.logins.settings.warnings(env.wall_ms()).iter().for_each(|warning| tracing::warn!("{warning}"));
     for keys in services.logins.settings.token_keys() {
-        spawn_vital(env, "token keys", token_keys::follow(env.clone(), keys));
+        spawn_critical(env, "token keys", token_keys::follow(env.clone(), keys));
     }
-    spawn_vital(env, "security settings", async move {
+    spawn_critical(env, "security settings", async move {
         loop {
             tokio::select! {
                 biased;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use ottla_api::Services;
 use ottla_config::later_settings;
 use ottla_metadata::resigning::pending_write;
-use ottla_partitions::DiskCare;
+use ottla_partitions::DiskMaintenance;
 
 const PAUSE: Duration = Duration::from_millis(250);
 
@@ -23,7 +23,7 @@ pub enum AfterStop {
 impl AfterStop {
     /// Determines the action for the stopped broker that had these services.
     pub fn of(services: &Services) -> AfterStop {
-        match DiskCare(&services.partitions).is_rebuilding_index() {
+        match DiskMaintenance(&services.partitions).is_rebuilding_index() {
             _ if is_hung(services) => AfterStop::Abandon,
             true => AfterStop::Restart,
             false => AfterStop::Exit,
@@ -33,7 +33,7 @@ impl AfterStop {
 
 fn is_hung(services: &Services) -> bool {
     let timeout_ms = later_settings(&services.config.load()).ottla_disk_stall_timeout_ms.unsigned_abs();
-    let oldest = DiskCare(&services.partitions).oldest_io().max(pending_write(&services.metadata).0);
+    let oldest = DiskMaintenance(&services.partitions).oldest_io_age().max(pending_write(&services.metadata).0);
     timeout_ms > 0 && oldest >= Duration::from_millis(timeout_ms)
 }
 
@@ -42,7 +42,7 @@ pub(super) async fn close_disks(services: &Services) {
     let close = async {
         services.metadata.shutdown().await;
         let partitions = services.partitions.clone();
-        services.env.priority_blocking(move || DiskCare(&partitions).close()).await;
+        services.env.priority_blocking(move || DiskMaintenance(&partitions).close()).await;
     };
     let hung = async {
         services.env.sleep(8 * PAUSE).await;
@@ -58,8 +58,8 @@ pub(super) async fn close_disks(services: &Services) {
 }
 
 /// Waits until a data directory failure forces the broker to stop, and returns the reason.
-pub(super) async fn disks_failed(services: &Services) -> String {
-    let rebuild_due = || DiskCare(&services.partitions).index_rebuild_due(&services.env);
+pub(super) async fn wait_for_disk_failure(services: &Services) -> String {
+    let rebuild_due = || DiskMaintenance(&services.partitions).index_rebuild_due(&services.env);
     tokio::select! {
         biased;
         why = rebuild_due() => why,

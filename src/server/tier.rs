@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::web_services::LazyRegistry;
 use ottla_api::Services;
-use ottla_tier::{SchemaImport, TierParts};
+use ottla_tier::{SchemaImport, TierContext};
 use ottla_tier_format::{Packs, Tier};
 use ottla_tier_store::Bucket;
 
@@ -25,5 +25,5 @@ pub(super) fn start(services: &Arc<Services>, bucket: Option<Bucket>, cluster_id
     let findings = Default::default();
     let registry = Arc::clone(registry);
     let import_schemas: SchemaImport = Arc::new(move |batches| registry.adopt(batches));
-    ottla_tier::start(&TierParts { env, config, metadata, partitions, tier, import_schemas, findings });
+    ottla_tier::start(&TierContext { env, config, metadata, partitions, tier, import_schemas, findings });
 }

@@ -9,9 +9,9 @@ use ottla_peer::web::{self, WebRequest};
 use ottla_security::token_keys::{TokenKeys, note_fetch, strimzi_rules};
 
 /// The interval at which a JWKS file is read again, and a failed fetch is retried.
-const RETRY_PAUSE: Duration = Duration::from_secs(10);
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// The minimum interval between two fetches, however many unknown keys tokens name.
-const PAUSE_MIN: Duration = Duration::from_secs(1);
+const FETCH_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// Fetches the JWKS and returns the number of keys.
 pub(super) async fn renew(env: &Env, keys: &TokenKeys) -> Result<usize, String> {
@@ -27,16 +27,16 @@ pub(super) async fn renew(env: &Env, keys: &TokenKeys) -> Result<usize, String> 
 
 /// Refreshes the JWKS for as long as the broker runs.
 pub(super) async fn follow(env: Env, keys: Arc<TokenKeys>) {
-    let regular = if file_of_url(&keys.url).is_some() { RETRY_PAUSE } else { keys.refresh };
+    let regular = if file_of_url(&keys.url).is_some() { RETRY_INTERVAL } else { keys.refresh };
     let mut pause = regular;
-    let pause_min = strimzi_rules(&keys).map_or(PAUSE_MIN, |rules| rules.refresh_pause);
+    let pause_min = strimzi_rules(&keys).map_or(FETCH_INTERVAL_MIN, |rules| rules.min_refresh_pause);
     loop {
         env.sleep(pause_min).await;
         env.timeout(pause.saturating_sub(pause_min), keys.missed.notified()).await;
         pause = regular;
         if let Err(why) = renew(&env, &keys).await {
             tracing::warn!("JWKS refresh failed, and will be retried: {why}");
-            pause = regular.min(RETRY_PAUSE);
+            pause = regular.min(RETRY_INTERVAL);
         }
     }
 }

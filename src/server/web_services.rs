@@ -8,14 +8,14 @@ use std::sync::{Arc, LazyLock};
 
 use super::console_port::ConsolePort;
 use ottla_api::{Services, in_process_client};
-use ottla_base::env::spawn_vital;
+use ottla_base::env::spawn_critical;
 use ottla_broker::deadlines::millis;
-use ottla_broker::diagnostics::groups::keep_lag_history;
+use ottla_broker::diagnostics::groups::run_lag_sampler;
 use ottla_broker::principal::Principal;
 use ottla_config::{HttpAddress, PublicUrl, later_settings};
 use ottla_metrics as table;
 use ottla_monitoring::ServiceSeries;
-use ottla_registry::{RegistryParts, SchemaRegistry};
+use ottla_registry::{RegistryDependencies, SchemaRegistry};
 use ottla_rest::{RestProxy, RestSettings};
 use ottla_web::WebListener;
 
@@ -64,19 +64,19 @@ impl WebServices {
     pub(super) fn open(&self, services: &Arc<Services>) {
         if let Some(listener) = &self.registry_listener {
             self.registry.start();
-            spawn_vital(
+            spawn_critical(
                 &services.env,
                 "schema registry listener",
                 Arc::clone(listener).serve(Arc::new(SchemaRegistry::clone(&self.registry))),
             );
         }
         if let Some((listener, proxy)) = &self.proxy {
-            spawn_vital(&services.env, "REST proxy listener", Arc::clone(listener).serve(proxy.clone()));
+            spawn_critical(&services.env, "REST proxy listener", Arc::clone(listener).serve(proxy.clone()));
         }
         if let Some(console) = &self.console {
             console.open(&services.env);
             let sampled = Arc::clone(services);
-            services.env.spawn(async move { keep_lag_history(&sampled.group_lags).await });
+            services.env.spawn(async move { run_lag_sampler(&sampled.group_lags).await });
         }
     }
 
@@ -117,7 +117,7 @@ impl WebServices {
             note(&table::REGISTRY_VERSIONS, &[], figures.versions as u64);
             note(&table::REGISTRY_BYTES, &[], figures.bytes as u64);
             note(&table::REGISTRY_SKIPPED, &[], figures.skipped_records);
-            note(&table::REGISTRY_REFUSED, &[], figures.refused_records);
+            note(&table::REGISTRY_REFUSED, &[], figures.rejected_records);
         }
         if let Some(figures) = self.proxy.as_ref().map(|(_, proxy)| proxy.figures()) {
             note(&table::REST_INSTANCES, &[], figures.instances);
@@ -142,7 +142,7 @@ pub(super) fn registry(services: &Arc<Services>, cluster_id: &str) -> Arc<LazyRe
     let here = (Ipv4Addr::LOCALHOST, 0).into();
     let client =
         move |id: &str| Some(in_process_client(&running.upgrade()?, Principal::of_service("ottla-registry"), here, id));
-    let parts = RegistryParts {
+    let parts = RegistryDependencies {
         env: services.env.clone(),
         config: Arc::clone(&services.config),
         images: services.metadata.watch(),

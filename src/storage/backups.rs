@@ -30,7 +30,7 @@ const FORMAT: u32 = formats::BACKUP_1.marker();
 const LOST_AND_FOUND: &str = "lost+found";
 
 /// The permission bits for other users.
-const OTHERS: u32 = 0o007;
+const OTHERS_MODE_BITS: u32 = 0o007;
 
 /// The read size when copying a file, and the minimum alignment of the copy buffer.
 const COPY_BYTES: usize = 2 << 20;
@@ -105,7 +105,7 @@ impl Manifest {
     /// Makes everything in `folder` durable and then writes the manifest, which lists it.
     pub fn seal(mut self, folder: &Path) -> io::Result<Manifest> {
         self.format = FORMAT;
-        let files = close_and_sync(folder)?;
+        let files = restrict_and_sync(folder)?;
         let inside = files.into_iter().map(|(path, bytes)| {
             let path = path.strip_prefix(folder).map(Path::to_owned).unwrap_or(path);
             (path, bytes)
@@ -150,7 +150,7 @@ pub fn discard(folder: &Path, directories: usize) -> io::Result<()> {
 }
 
 /// Denies other users access to everything below `folder` and syncs it. Returns each file's path and size, sorted.
-pub fn close_and_sync(folder: &Path) -> io::Result<Vec<(PathBuf, u64)>> {
+pub fn restrict_and_sync(folder: &Path) -> io::Result<Vec<(PathBuf, u64)>> {
     sync_files(folder, close)
 }
 
@@ -177,7 +177,7 @@ pub fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
     match fs::hard_link(from, to) {
         Ok(()) => Ok(()),
         Err(failure) if failure.kind() == io::ErrorKind::NotFound => Err(failure),
-        Err(_) => copy_with_time(from, to),
+        Err(_) => copy_with_mtime(from, to),
     }
 }
 
@@ -195,7 +195,7 @@ pub fn own_copies(folder: &Path) -> io::Result<()> {
 
 /// Copies a file and preserves its modification time, which an index rebuild uses to find the newer of two copies of a
 /// batch.
-pub fn copy_with_time(from: &Path, to: &Path) -> io::Result<()> {
+pub fn copy_with_mtime(from: &Path, to: &Path) -> io::Result<()> {
     FilePrefix { path: from.to_owned(), bytes: fs::metadata(from)?.len() }.copy(to, &mut |_| Ok(())).map(drop)
 }
 
@@ -261,7 +261,7 @@ fn entries(folder: &Path) -> io::Result<Vec<PathBuf>> {
 /// Removes all permissions of other users from a file or directory.
 fn close(path: &Path) -> io::Result<()> {
     match fs::metadata(path)?.mode() {
-        mode if mode & OTHERS == 0 => Ok(()),
-        mode => fs::set_permissions(path, Permissions::from_mode(mode & !OTHERS)),
+        mode if mode & OTHERS_MODE_BITS == 0 => Ok(()),
+        mode => fs::set_permissions(path, Permissions::from_mode(mode & !OTHERS_MODE_BITS)),
     }
 }

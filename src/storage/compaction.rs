@@ -13,9 +13,9 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 
 use super::engine::Engine;
-use super::key_offsets::KeyOffsets;
+use super::key_offsets::OffsetMap;
 use super::keys::{self, Family, LogNumber};
-use super::log::{sound_batch, visit_aborted};
+use super::log::{validate_stored_batch, visit_aborted};
 use super::log_keys::LogCipher;
 use super::retention::Chunk;
 use ottla_base::ids::{Offset, ProducerId, WallMillis};
@@ -24,7 +24,7 @@ use ottla_records::{BatchError, BatchHeader};
 
 /// The settings of a topic that decide what is dirty.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct DirtRules {
+pub struct CleanableRules {
     /// `segment.bytes` and `segment.ms`. The newest records within these limits count as Kafka's active segment and are
     /// never cleaned.
     pub segment_bytes: u64,
@@ -35,7 +35,7 @@ pub struct DirtRules {
 
 /// The cleanable range of a log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Dirt {
+pub struct CleanableRange {
     /// The first dirty offset, and the first uncleanable offset.
     pub from: Offset,
     pub up_to: Offset,
@@ -43,7 +43,7 @@ pub struct Dirt {
     pub dirty_bytes: u64,
 }
 
-impl Dirt {
+impl CleanableRange {
     /// Share of the dirty bytes in all that could be cleaned; Kafka's cleanable ratio.
     pub fn ratio(&self) -> f64 {
         self.dirty_bytes as f64 / (self.clean_bytes + self.dirty_bytes).max(1) as f64
@@ -55,12 +55,12 @@ impl Dirt {
 /// offset.
 pub fn dirt(
     chunks: impl IntoIterator<Item = Chunk>,
-    rules: &DirtRules,
+    rules: &CleanableRules,
     cleaned_to: Offset,
     stable: Offset,
     now_ms: WallMillis,
-) -> Dirt {
-    let mut dirt = Dirt { from: cleaned_to, up_to: cleaned_to, clean_bytes: 0, dirty_bytes: 0 };
+) -> CleanableRange {
+    let mut dirt = CleanableRange { from: cleaned_to, up_to: cleaned_to, clean_bytes: 0, dirty_bytes: 0 };
     let mut segment: Option<Segment> = None;
     for chunk in chunks {
         if chunk.next_offset <= cleaned_to {
@@ -92,7 +92,7 @@ struct Segment {
 }
 
 impl Segment {
-    fn is_full_before(&self, next: &Chunk, rules: &DirtRules) -> bool {
+    fn is_full_before(&self, next: &Chunk, rules: &CleanableRules) -> bool {
         let spans = next.max_timestamp.saturating_sub(self.began_ms) > rules.segment_ms;
         self.bytes > 0 && (self.bytes + next.bytes > rules.segment_bytes || spans)
     }
@@ -101,18 +101,18 @@ impl Segment {
 /// The last write of an active producer. Its last batch is retained, if only as a header, because it has the last
 /// sequence number. Without a batch its marker is retained, because that has the epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct LastOfProducer {
+pub struct ProducerLastRecord {
     pub data_offset: Option<Offset>,
     pub epoch: i16,
 }
 
 /// The input of a pass.
-pub struct PassStart {
-    pub dirt: Dirt,
+pub struct CleanerPassInput {
+    pub dirt: CleanableRange,
     pub log_start: Offset,
     /// The chunks below `dirt.up_to`.
     pub chunks: VecDeque<Chunk>,
-    pub producers: BTreeMap<ProducerId, LastOfProducer>,
+    pub producers: BTreeMap<ProducerId, ProducerLastRecord>,
 }
 
 /// The result of compacting one chunk. Its batches are as they are stored: in envelopes, if they are encrypted.
@@ -138,14 +138,14 @@ impl Rewrite {
 }
 
 /// One pass over one log.
-pub struct Pass {
+pub struct CleanerPass {
     engine: Engine,
     number: LogNumber,
-    start: PassStart,
+    start: CleanerPassInput,
     horizon: Horizon,
-    keys: KeyOffsets,
+    keys: OffsetMap,
     /// The first offset whose key has not been added to the key table.
-    learnt_to: Offset,
+    mapped_to: Offset,
     full: bool,
     /// Loaded at the first transactional batch.
     aborted: Option<AbortedRanges>,
@@ -154,17 +154,34 @@ pub struct Pass {
     cipher: Option<LogCipher>,
 }
 
-impl Pass {
-    pub fn new(engine: Engine, number: LogNumber, start: PassStart, horizon: Horizon, keys: KeyOffsets) -> Pass {
-        let learnt_to = start.dirt.from;
+impl CleanerPass {
+    pub fn new(
+        engine: Engine,
+        number: LogNumber,
+        start: CleanerPassInput,
+        horizon: Horizon,
+        keys: OffsetMap,
+    ) -> CleanerPass {
+        let mapped_to = start.dirt.from;
         let aborted = None;
         let transactions = Transactions::default();
-        Pass { engine, number, start, horizon, keys, learnt_to, full: false, aborted, transactions, cipher: None }
+        CleanerPass {
+            engine,
+            number,
+            start,
+            horizon,
+            keys,
+            mapped_to,
+            full: false,
+            aborted,
+            transactions,
+            cipher: None,
+        }
     }
 
     /// Uses `cipher` to decrypt the batches, and to encrypt those that change.
-    pub fn with_cipher(self, cipher: LogCipher) -> Pass {
-        Pass { cipher: Some(cipher), ..self }
+    pub fn with_cipher(self, cipher: LogCipher) -> CleanerPass {
+        CleanerPass { cipher: Some(cipher), ..self }
     }
 
     /// The dirty chunks from which the key table is built, in order.
@@ -196,9 +213,9 @@ impl Pass {
             if self.full {
                 return Ok(false);
             }
-            self.learnt_to = header.next_offset();
+            self.mapped_to = header.next_offset();
         }
-        self.learnt_to = self.learnt_to.max(chunk.next_offset.min(self.start.dirt.up_to));
+        self.mapped_to = self.mapped_to.max(chunk.next_offset.min(self.start.dirt.up_to));
         Ok(true)
     }
 
@@ -209,7 +226,7 @@ impl Pass {
 
     /// The first offset that this pass leaves dirty. Valid once the key table is complete.
     pub fn end(&self) -> Offset {
-        self.learnt_to
+        self.mapped_to
     }
 
     /// How much of the key table is in use, from 0 to 1.
@@ -219,7 +236,7 @@ impl Pass {
 
     /// The chunks to rewrite, in order.
     pub fn chunks(&self) -> Vec<Chunk> {
-        self.start.chunks.iter().filter(|chunk| chunk.base_offset < self.learnt_to).copied().collect()
+        self.start.chunks.iter().filter(|chunk| chunk.base_offset < self.mapped_to).copied().collect()
     }
 
     /// Compacts the next chunk, without writing the result. Blocking.
@@ -283,17 +300,17 @@ impl Pass {
         let none = AbortedRanges::default();
         let aborted = self.aborted.as_ref().unwrap_or(&none);
         let kind = self.transactions.kind(header, batch, aborted)?;
-        if header.base_offset >= self.learnt_to {
+        if header.base_offset >= self.mapped_to {
             return Ok(Cleaned::Unchanged);
         }
         let keys = &self.keys;
         let mut is_last = |key: &[u8], offset: Offset| keys.offset_of(key).is_none_or(|last| last <= offset);
-        clean::clean(batch, kind, self.keeps_empty(header), self.horizon, &mut is_last)
+        clean::clean(batch, kind, self.retains_empty(header), self.horizon, &mut is_last)
     }
 
     /// True if the header must be retained even without records: it holds the last sequence or epoch of a producer, or
     /// the last offset of the pass.
-    fn keeps_empty(&self, header: &BatchHeader) -> bool {
+    fn retains_empty(&self, header: &BatchHeader) -> bool {
         let of_producer = || {
             let last = self.start.producers.get(&header.producer_id)?;
             Some(match last.data_offset {
@@ -319,7 +336,7 @@ impl Pass {
         let mut found = Vec::new();
         let mut broken = None;
         let visited = self.engine.scan(Family::Batches, range, &mut |key, value| {
-            match sound_batch(self.number, key, &value) {
+            match validate_stored_batch(self.number, key, &value) {
                 Ok(header) => found.push((header, value)),
                 Err(reason) => broken = Some(reason),
             }
@@ -341,7 +358,7 @@ impl Pass {
 mod tests {
     use super::*;
 
-    const RULES: DirtRules = DirtRules { segment_bytes: 250, segment_ms: 1000, lag_ms_min: 0 };
+    const RULES: CleanableRules = CleanableRules { segment_bytes: 250, segment_ms: 1000, lag_ms_min: 0 };
 
     /// Chunks of ten offsets and 100 bytes each, with these largest timestamps.
     fn chunks(times_ms: &[i64]) -> Vec<Chunk> {
@@ -352,7 +369,7 @@ mod tests {
         times_ms.iter().enumerate().map(chunk).collect()
     }
 
-    fn up_to(times_ms: &[i64], rules: DirtRules, stable: Offset) -> Offset {
+    fn up_to(times_ms: &[i64], rules: CleanableRules, stable: Offset) -> Offset {
         dirt(chunks(times_ms), &rules, 0, stable, 10_000).up_to
     }
 
@@ -371,14 +388,14 @@ mod tests {
     fn what_is_unstable_or_young_is_not_dirty_yet() {
         assert_eq!(up_to(&[0; 5], RULES, 39), 20);
         assert_eq!(up_to(&[0; 5], RULES, 40), 40);
-        let lag = DirtRules { lag_ms_min: 1000, ..RULES };
+        let lag = CleanableRules { lag_ms_min: 1000, ..RULES };
         assert_eq!(up_to(&[8000, 9000, 9000, 9001, 9001], lag, 100), 20);
     }
 
     #[test]
     fn the_clean_part_counts_apart() {
         let found = dirt(chunks(&[0; 6]), &RULES, 20, 100, 10_000);
-        assert_eq!(found, Dirt { from: 20, up_to: 40, clean_bytes: 200, dirty_bytes: 200 });
+        assert_eq!(found, CleanableRange { from: 20, up_to: 40, clean_bytes: 200, dirty_bytes: 200 });
         assert_eq!(found.ratio(), 0.5);
         let nothing = dirt(chunks(&[0]), &RULES, 0, 100, 10_000);
         assert_eq!((nothing.dirty_bytes, nothing.ratio()), (0, 0.0));

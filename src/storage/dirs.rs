@@ -20,15 +20,15 @@ use bytes::{BufMut, Bytes, BytesMut};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-pub use care::{DirCare, PerIo};
-pub use salvage::{SetAsideVerdict, open_repaired};
+pub use care::{DirMaintenance, PerIo};
+pub use salvage::{QuarantineDecision, open_repaired};
 
 use super::backups::{last_backup, remove_staging};
 use super::durable::{create_durably, write_durably};
 use super::engine::{Engine, EngineLayout, EngineOptions, MaintenanceRules, MemoryDisk, StorageFailure, Write};
 use super::index_loss::IndexLoss;
 use super::keys::{self, Family, LogNumber};
-use super::log::{LogHome, PartitionLog};
+use super::log::{LogDirContext, PartitionLog};
 use super::log_keys::LogKeys;
 use super::reserve::{Reserve, ReserveChange, Space};
 use super::tail::TailCache;
@@ -127,9 +127,9 @@ impl LockedDir {
     /// Creates `path` if needed, takes its lock and reads its identity.
     pub fn take(path: &Path) -> Result<LockedDir, NotTaken> {
         let shown = path.display();
-        create_durably(path).map_err(|e| unwritable(path, &format!("create {shown}"), &e))?;
+        create_durably(path).map_err(|e| unwritable_error(path, &format!("create {shown}"), &e))?;
         let lock = OpenOptions::new().create(true).truncate(false).write(true).open(path.join(".lock"));
-        let lock = lock.map_err(|e| unwritable(path, &format!("open {shown}/.lock"), &e))?;
+        let lock = lock.map_err(|e| unwritable_error(path, &format!("open {shown}/.lock"), &e))?;
         match lock.try_lock() {
             Ok(()) => {}
             Err(fs::TryLockError::WouldBlock) => {
@@ -137,7 +137,7 @@ impl LockedDir {
                     format!("log.dirs: {shown} is in use by another process, which holds the directory's .lock file");
                 return Err(NotTaken::InUse(why));
             }
-            Err(fs::TryLockError::Error(e)) => return Err(unwritable(path, &format!("lock {shown}"), &e)),
+            Err(fs::TryLockError::Error(e)) => return Err(unwritable_error(path, &format!("lock {shown}"), &e)),
         }
         let identity = read_identity(&path.join("meta.properties"))?;
         space_of(path).into_iter().for_each(|space| ballast::release_if_full(path, space));
@@ -183,20 +183,21 @@ impl LockedDir {
         let mut missing = names.iter().map(|name| self.path.join(name)).filter(|folder| !folder.exists());
         missing
             .try_for_each(|folder| create_durably(&folder))
-            .map_err(|e| unwritable(&self.path, &format!("create a subdirectory in {}", self.path.display()), &e))
+            .map_err(|e| unwritable_error(&self.path, &format!("create a subdirectory in {}", self.path.display()), &e))
     }
 
     /// Writes `identity` durably into an empty directory.
     pub fn identify(&mut self, identity: Identity) -> Result<(), NotTaken> {
-        write_durably(&self.path, "meta.properties", identity.text().as_bytes())
-            .map_err(|e| unwritable(&self.path, &format!("write meta.properties in {}", self.path.display()), &e))?;
+        write_durably(&self.path, "meta.properties", identity.text().as_bytes()).map_err(|e| {
+            unwritable_error(&self.path, &format!("write meta.properties in {}", self.path.display()), &e)
+        })?;
         self.identity = Some(identity);
         Ok(())
     }
 }
 
 /// Builds the error for a failed `action` in the data directory `path`, with a remedy if this process lacks permission.
-fn unwritable(path: &Path, action: &str, error: &io::Error) -> NotTaken {
+fn unwritable_error(path: &Path, action: &str, error: &io::Error) -> NotTaken {
     let mut why = format!("log.dirs: cannot {action}: {error}");
     if error.kind() == io::ErrorKind::PermissionDenied {
         let user = rustix::process::geteuid().as_raw();
@@ -331,7 +332,7 @@ impl Siblings {
 pub struct DataDir {
     pub id: KafkaUuid,
     pub path: PathBuf,
-    home: Arc<LogHome>,
+    home: Arc<LogDirContext>,
     next_number: Mutex<LogNumber>,
     /// The version in the format row. It changes under the lock of `next_number`.
     version: AtomicU16,
@@ -340,7 +341,7 @@ pub struct DataDir {
     logs_open: AtomicUsize,
     /// When the node's last successful backup began.
     last_backup_ms: Mutex<Option<WallMillis>>,
-    holder: Holder,
+    holder: DirBacking,
 }
 
 /// Builds a write of the format row, which includes the number that the next log will get.
@@ -352,7 +353,7 @@ fn format_row(version: u16, next_number: LogNumber) -> Write {
 }
 
 /// The resource behind a directory, held as long as it is open.
-enum Holder {
+enum DirBacking {
     Disk { lock: File },
     Memory(MemoryDisk),
 }
@@ -386,7 +387,7 @@ impl DataDir {
         }
         let engine = Engine::open(env, &locked.path.join("records"), &engine_options)
             .map_err(|failure| format!("log.dirs: cannot open log directory {shown}: {failure}"))?;
-        let holder = Holder::Disk { lock };
+        let holder = DirBacking::Disk { lock };
         DataDir::over(engine, identity.directory_id, locked.path.clone(), holder, options)
     }
 
@@ -394,14 +395,14 @@ impl DataDir {
     pub fn in_memory(env: &Env, disk: &MemoryDisk, id: KafkaUuid, options: &DirOptions) -> Result<DataDir, String> {
         let engine = Engine::on_disk(env, disk, &options.engine)
             .map_err(|failure| format!("log.dirs: cannot open the in-memory log directory: {failure}"))?;
-        DataDir::over(engine, id, PathBuf::from("memory"), Holder::Memory(disk.clone()), options)
+        DataDir::over(engine, id, PathBuf::from("memory"), DirBacking::Memory(disk.clone()), options)
     }
 
     fn over(
         engine: Engine,
         id: KafkaUuid,
         path: PathBuf,
-        holder: Holder,
+        holder: DirBacking,
         options: &DirOptions,
     ) -> Result<DataDir, String> {
         let row = engine.value(Family::State, &keys::format());
@@ -428,13 +429,13 @@ impl DataDir {
         let version = AtomicU16::new(stored_version.max(FORMAT_VERSION));
         let tail = Arc::new(TailCache::new(options.tail_bytes));
         let reserve = Arc::new(Reserve::new(options.reserve_bytes));
-        let home = Arc::new(LogHome { directory: id, engine, tail, reserve });
+        let home = Arc::new(LogDirContext { directory: id, engine, tail, reserve });
         let next_number = Mutex::new(next_number);
         let logs_open = AtomicUsize::new(0);
         let finalized_level = AtomicI16::new(0);
         let last_backup_ms = Mutex::new(match holder {
-            Holder::Disk { .. } => last_backup::read(&path),
-            Holder::Memory(_) => None,
+            DirBacking::Disk { .. } => last_backup::read(&path),
+            DirBacking::Memory(_) => None,
         });
         let directory =
             DataDir { id, path, home, next_number, version, finalized_level, logs_open, last_backup_ms, holder };
@@ -458,7 +459,7 @@ impl DataDir {
             self.home.engine.submit(write)?;
             // The write queue of a simulated disk is a task on this thread, so we cannot wait for it. It still writes
             // the row before any envelope.
-            if matches!(self.holder, Holder::Disk { .. }) && !self.home.engine.is_full() {
+            if matches!(self.holder, DirBacking::Disk { .. }) && !self.home.engine.is_full() {
                 told.recv().unwrap_or_else(|_| Err(StorageFailure("the storage engine has stopped".into())))?;
             }
         }
@@ -484,8 +485,8 @@ impl DataDir {
     /// machine reboots; a copy of the directory, here or elsewhere, has another. `None` if the system has no boot id.
     pub fn lock_id(&self) -> Option<u64> {
         let lock = match &self.holder {
-            Holder::Memory(_) => String::new(),
-            Holder::Disk { lock } => {
+            DirBacking::Memory(_) => String::new(),
+            DirBacking::Disk { lock } => {
                 let file = lock.metadata().ok()?;
                 let boot = system::boot_id()?;
                 format!("{boot} {} {}", file.dev(), file.ino())
@@ -584,7 +585,7 @@ impl DataDir {
 
     /// The size and free space of the file system; `None` if it does not report them. Blocking.
     pub fn space(&self) -> Option<Space> {
-        if let Holder::Memory(disk) = &self.holder {
+        if let DirBacking::Memory(disk) = &self.holder {
             return disk.space();
         }
         space_of(&self.path)
@@ -601,7 +602,7 @@ impl DataDir {
         let engine = &self.home.engine;
         let reserve = &self.home.reserve;
         let is_starved = reserve.is_starved();
-        DirCare(self).raise_format()?;
+        DirMaintenance(self).upgrade_format()?;
         engine.set_space_wanted(is_starved);
         // The reserve counts only appends, so free space is measured again to account for what the last maintenance run
         // wrote.
@@ -660,19 +661,19 @@ impl DataDir {
         id: TopicIdPartition,
         done: impl FnOnce(Result<(), StorageFailure>) + Send + 'static,
     ) -> Result<PartitionLog, StorageFailure> {
-        self.number_log(done, |home, number, write| PartitionLog::create(home, number, id, write))
+        self.assign_log_number(done, |home, number, write| PartitionLog::create(home, number, id, write))
     }
 
     /// Creates an empty future log, which will become a copy of the log in the directory `from`.
     pub fn create_future(&self, id: TopicIdPartition, from: KafkaUuid) -> Result<PartitionLog, StorageFailure> {
         // Its row is queued before any of its batches, so there is no need to wait for it.
-        self.number_log(|_| {}, |home, number, write| PartitionLog::create_future(home, number, id, from, write))
+        self.assign_log_number(|_| {}, |home, number, write| PartitionLog::create_future(home, number, id, from, write))
     }
 
-    fn number_log(
+    fn assign_log_number(
         &self,
         done: impl FnOnce(Result<(), StorageFailure>) + Send + 'static,
-        create: impl FnOnce(Arc<LogHome>, LogNumber, &mut Write) -> PartitionLog,
+        create: impl FnOnce(Arc<LogDirContext>, LogNumber, &mut Write) -> PartitionLog,
     ) -> Result<PartitionLog, StorageFailure> {
         let mut next = self.next_number.lock();
         let number = *next;
@@ -713,7 +714,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let user = fs::metadata(root.path()).unwrap().uid();
         let shown = root.path().display();
-        let why = |path: &Path, code| unwritable(path, "open it", &io::Error::from_raw_os_error(code)).why();
+        let why = |path: &Path, code| unwritable_error(path, "open it", &io::Error::from_raw_os_error(code)).why();
         let denied = why(root.path(), libc::EACCES);
         assert!(denied.contains(&format!("runs as user {user}.")), "{denied}");
         assert!(denied.ends_with(&format!(": chown -R {user} {shown}")), "{denied}");

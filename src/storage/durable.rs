@@ -6,14 +6,14 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
 /// The mode of directories that the broker creates: full access for its user, read access for its group.
-const FOLDER_MODE: u32 = 0o750;
+const DIRECTORY_MODE: u32 = 0o750;
 
 /// Creates a directory and its missing parents, and syncs them so that they survive a power failure. Other users of the
 /// machine cannot access them, because the metadata holds credentials.
 pub(super) fn create_durably(path: &Path) -> io::Result<()> {
     let path = std::path::absolute(path)?;
     let missing: Vec<&Path> = path.ancestors().take_while(|folder| !folder.exists()).collect();
-    fs::DirBuilder::new().recursive(true).mode(FOLDER_MODE).create(&path)?;
+    fs::DirBuilder::new().recursive(true).mode(DIRECTORY_MODE).create(&path)?;
     missing.iter().filter_map(|folder| folder.parent()).try_for_each(|parent| match File::open(parent) {
         // The parent belongs to another user, and can be traversed but not listed.
         Err(e) if e.kind() == io::ErrorKind::PermissionDenied => Ok(()),

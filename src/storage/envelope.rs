@@ -39,13 +39,13 @@ pub fn plain_bytes(stored: &[u8]) -> usize {
 /// Returns the stored form of a whole plaintext batch: its envelope, or the batch itself if it is a marker or there is
 /// no `key`.
 pub fn store(key: Option<&DataKey>, id: TopicIdPartition, batch: &Bytes) -> Bytes {
-    let Some(key) = key.filter(|_| !stays_plain(batch)) else { return batch.clone() };
+    let Some(key) = key.filter(|_| !is_never_encrypted(batch)) else { return batch.clone() };
     assert!(!is_envelope(batch), "a batch is encrypted once");
     let (head, records) = batch.split_at(HEADER_BYTES);
     let mut stored = Vec::with_capacity(batch.len() + ENVELOPE_BYTES);
     stored.extend_from_slice(head);
     stored[FLAGS] |= CODEC;
-    key.encrypt_onto(&associated(id, &stored), [records, &head[HIDDEN]], &mut stored);
+    key.encrypt_onto(&associated_data(id, &stored), [records, &head[HIDDEN]], &mut stored);
     put_length(&mut stored);
     let crc = checksum::of(&stored[layout::ATTRIBUTES..]);
     stored[layout::CRC..layout::ATTRIBUTES].copy_from_slice(&crc.to_be_bytes());
@@ -64,7 +64,7 @@ pub fn open(ring: Option<&KeyRing>, id: TopicIdPartition, stored: Bytes) -> Resu
     let key = ring.ok_or(KeyError::Unknown(named))?.key(named)?;
     let (head, encrypted) = stored.split_at(HEADER_BYTES);
     let mut batch = vec![0; stored.len() - ENCRYPTION_OVERHEAD_BYTES];
-    key.decrypt_into(&associated(id, head), encrypted, &mut batch[HEADER_BYTES..])?;
+    key.decrypt_into(&associated_data(id, head), encrypted, &mut batch[HEADER_BYTES..])?;
     let length = stored.len() - ENVELOPE_BYTES;
     batch[..HEADER_BYTES].copy_from_slice(head);
     batch.copy_within(length.., HIDDEN.start);
@@ -74,21 +74,21 @@ pub fn open(ring: Option<&KeyRing>, id: TopicIdPartition, stored: Bytes) -> Resu
 }
 
 /// True for a transaction marker, which is never encrypted.
-pub(crate) fn stays_plain(batch: &[u8]) -> bool {
+pub(crate) fn is_never_encrypted(batch: &[u8]) -> bool {
     batch.get(FLAGS).is_some_and(|flags| flags & attributes::CONTROL as u8 != 0)
 }
 
 /// The associated data: topic ID, partition, and the envelope's header with zeros for its length and CRC, which are
 /// derived from the rest.
-fn associated(id: TopicIdPartition, head: &[u8]) -> [u8; 20 + HEADER_BYTES] {
-    let mut associated = [0; 20 + HEADER_BYTES];
-    associated[..16].copy_from_slice(&id.topic.0.to_be_bytes());
-    associated[16..20].copy_from_slice(&id.partition.to_be_bytes());
-    let header = &mut associated[20..];
+fn associated_data(id: TopicIdPartition, head: &[u8]) -> [u8; 20 + HEADER_BYTES] {
+    let mut associated_data = [0; 20 + HEADER_BYTES];
+    associated_data[..16].copy_from_slice(&id.topic.0.to_be_bytes());
+    associated_data[16..20].copy_from_slice(&id.partition.to_be_bytes());
+    let header = &mut associated_data[20..];
     header.copy_from_slice(head);
     header[layout::BATCH_LENGTH..layout::LEADER_EPOCH].fill(0);
     header[layout::CRC..layout::ATTRIBUTES].fill(0);
-    associated
+    associated_data
 }
 
 fn put_length(batch: &mut [u8]) {

@@ -51,8 +51,8 @@ impl KeyGap {
 
     /// True if the gap contains any key from `first` to `last`, inclusive.
     pub(crate) fn overlaps(&self, family: Family, (first, last): (Key, Key)) -> bool {
-        let first = place_of_key(first.as_slice());
-        let last = place_of_key(last.as_slice());
+        let first = key_position(first.as_slice());
+        let last = key_position(last.as_slice());
         self.family == family as u8 && self.first <= last && first <= self.last
     }
 }
@@ -76,7 +76,7 @@ impl IndexLoss {
     }
 }
 
-pub(crate) fn place_of_key(key: &[u8]) -> u128 {
+pub(crate) fn key_position(key: &[u8]) -> u128 {
     let mut bytes = [0; KEY_BYTES + 1];
     bytes[1..].iter_mut().zip(key).for_each(|(byte, of_key)| *byte = *of_key);
     u128::from_be_bytes(bytes)

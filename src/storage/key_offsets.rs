@@ -3,7 +3,7 @@
 //!
 //! Keys are stored as 128-bit hashes, so colliding keys would be treated as one. That happens neither by chance (one in
 //! 10^20 for a billion keys) nor on purpose (the hash is seeded). Invariant: memory stays within the given limit, even
-//! while the table grows; when the table is full, [`KeyOffsets::put`] rejects new keys.
+//! while the table grows; when the table is full, [`OffsetMap::put`] rejects new keys.
 
 use std::hash::{DefaultHasher, Hasher};
 
@@ -15,26 +15,26 @@ const SLOT_BYTES: usize = 24;
 const SLOTS_MIN: usize = 1024;
 
 /// A map from keys to their last offsets, in bounded memory.
-pub struct KeyOffsets {
+pub struct OffsetMap {
     /// Three numbers per slot: both halves of the hash, and the offset plus one, which is 0 in a free slot.
     table: Vec<u64>,
     filled: usize,
     slots_max: usize,
-    load_max: f64,
+    load_factor_max: f64,
     seed: [u64; 2],
 }
 
-impl KeyOffsets {
-    /// An empty map that uses at most `bytes_max` bytes, with a load factor of at most `load_max`.
-    pub fn new(bytes_max: usize, load_max: f64, seed: [u64; 2]) -> KeyOffsets {
+impl OffsetMap {
+    /// An empty map that uses at most `bytes_max` bytes, with a load factor of at most `load_factor_max`.
+    pub fn new(bytes_max: usize, load_factor_max: f64, seed: [u64; 2]) -> OffsetMap {
         // The last resize holds the new table and the old one of half its size at once.
         let slots_max = (bytes_max / SLOT_BYTES * 2 / 3).max(SLOTS_MIN);
         let mut slots = slots_max;
         while slots / 2 >= SLOTS_MIN {
             slots /= 2;
         }
-        let load_max = if load_max > 0.0 { load_max.min(0.95) } else { 0.9 };
-        KeyOffsets { table: vec![0; slots * 3], filled: 0, slots_max, load_max, seed }
+        let load_factor_max = if load_factor_max > 0.0 { load_factor_max.min(0.95) } else { 0.9 };
+        OffsetMap { table: vec![0; slots * 3], filled: 0, slots_max, load_factor_max, seed }
     }
 
     /// Records `key` at `offset`, which is larger than all earlier offsets. False if the table is full.
@@ -80,7 +80,7 @@ impl KeyOffsets {
 
     /// The capacity in keys. At least one slot stays free, so that probing ends.
     fn capacity(&self) -> usize {
-        ((self.slots() as f64 * self.load_max) as usize).min(self.slots() - 1)
+        ((self.slots() as f64 * self.load_factor_max) as usize).min(self.slots() - 1)
     }
 
     fn hash(&self, key: &[u8]) -> [u64; 2] {
@@ -126,7 +126,7 @@ mod tests {
 
     #[test]
     fn the_last_offset_counts() {
-        let mut keys = KeyOffsets::new(1 << 20, 0.9, [1, 2]);
+        let mut keys = OffsetMap::new(1 << 20, 0.9, [1, 2]);
         for offset in 0..30_000i64 {
             assert!(keys.put(format!("key-{}", offset % 10_000).as_bytes(), offset));
         }
@@ -141,7 +141,7 @@ mod tests {
     #[test]
     fn memory_is_bounded_and_a_full_map_refuses_new_keys_only() {
         let bytes_max = 100_000;
-        let mut keys = KeyOffsets::new(bytes_max, 0.5, [0, 0]);
+        let mut keys = OffsetMap::new(bytes_max, 0.5, [0, 0]);
         let mut held = 0;
         while keys.put(&i64::to_be_bytes(held), held) {
             held += 1;

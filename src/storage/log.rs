@@ -23,14 +23,14 @@ use std::ops::Range;
 use std::sync::Arc;
 
 pub use following::{
-    FollowerBatches, FollowerRefused, PreparedTruncation, TruncationPlan, is_compacted_beyond, of_internal_topic,
+    FollowerAppendError, FollowerBatches, PreparedTruncation, TruncationPlan, is_compacted_beyond, mark_internal,
 };
-pub use home::LogHome;
+pub use home::LogDirContext;
 pub use moving::{Copied, CopyRead, CopyStep, Extent, next_step};
 pub use reading::{
     Batches, ColdRead, FoundRecord, ReadFailure, TimestampLookup, VerifiedRead, has_retired_key, read_verified,
 };
-pub(super) use reading::{sound_batch, visit_aborted};
+pub(super) use reading::{validate_stored_batch, visit_aborted};
 
 use bytes::{Bytes, BytesMut};
 
@@ -41,11 +41,11 @@ use super::envelope;
 use super::epochs::Epochs;
 use super::keys::{self, Family, LogNumber, RowKind};
 use super::log_keys::LogCipher;
-use super::producers::{Producers, Sequence, TransactionMarker};
+use super::producers::{Producers, SequenceCheck, TransactionMarker};
 use super::retention::{self, Chunk};
 use super::rewrite_progress::RewriteProgress;
 use super::state::{self, LogRole, LogState};
-use super::tail::Tail;
+use super::tail::TailLookup;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{KafkaUuid, LeaderEpoch, Offset, ProducerId, TopicIdPartition, WallMillis};
 use ottla_base::sabotage;
@@ -93,7 +93,7 @@ pub struct Appended {
 
 /// One partition's log.
 pub struct PartitionLog {
-    home: Arc<LogHome>,
+    home: Arc<LogDirContext>,
     number: LogNumber,
     state: LogState,
     epochs: Epochs,
@@ -115,13 +115,18 @@ pub struct PartitionLog {
 }
 
 /// Records that a consumer has read `bytes` of `log` from memory.
-pub fn note_tail_read(log: &PartitionLog, bytes: usize) {
-    EngineLayout(&log.home.engine).note_tail_read(log.number, bytes as u64);
+pub fn record_tail_read(log: &PartitionLog, bytes: usize) {
+    EngineLayout(&log.home.engine).record_tail_read(log.number, bytes as u64);
 }
 
 impl PartitionLog {
     /// Creates an empty log under a number never used before; its row is in `write`.
-    pub fn create(home: Arc<LogHome>, number: LogNumber, id: TopicIdPartition, write: &mut Write) -> PartitionLog {
+    pub fn create(
+        home: Arc<LogDirContext>,
+        number: LogNumber,
+        id: TopicIdPartition,
+        write: &mut Write,
+    ) -> PartitionLog {
         let log = PartitionLog {
             home,
             number,
@@ -195,7 +200,7 @@ impl PartitionLog {
 
     /// The key for new batches; `None` if they are stored unencrypted. Fails if the topic is encrypted and its key is
     /// unavailable.
-    fn wanted_key(&self) -> Result<Option<DataKey>, ErrorCode> {
+    fn encryption_key(&self) -> Result<Option<DataKey>, ErrorCode> {
         self.home.engine.log_keys().wanted(self.state.id.topic).map_err(|_| ErrorCode::KafkaStorageError)
     }
 
@@ -236,7 +241,7 @@ impl PartitionLog {
             return Err(ErrorCode::KafkaStorageError);
         }
         let sequence = self.check_sequence(&incoming.checked.header, incoming.origin);
-        if let Ok(Sequence::Duplicate { base_offset, last_offset, append_time_ms }) = sequence {
+        if let Ok(SequenceCheck::Duplicate { base_offset, last_offset, append_time_ms }) = sequence {
             let end_offset = last_offset + 1;
             let epoch = incoming.epoch;
             return Ok(Appended { base_offset, end_offset, append_time_ms, duplicate: true, epoch });
@@ -244,7 +249,7 @@ impl PartitionLog {
         // The space check comes after the duplicate check, since a duplicate needs no space. It comes before the
         // sequence error, so that a batch that follows one rejected for lack of space is not reported as out of order.
         self.home.check_space(incoming.origin)?;
-        let key = self.wanted_key()?;
+        let key = self.encryption_key()?;
         sequence?;
         if envelope::is_envelope(&incoming.batch) {
             return Err(ErrorCode::CorruptMessage);
@@ -304,7 +309,7 @@ impl PartitionLog {
             self.put_epochs(&mut write);
         }
         self.put_batch(&header, stamped, key.as_ref(), ChunkTiming { now_ms, chunk_ms_max }, &mut write);
-        self.note_producer(&header, marker, now_ms, &mut write);
+        self.update_producer(&header, marker, now_ms, &mut write);
         self.put_producer(header.producer_id, &mut write);
         self.state.high_watermark = high_watermark;
         self.put_state(&mut write);
@@ -323,7 +328,7 @@ impl PartitionLog {
     }
 
     /// Updates the producer state, and the index of aborted transactions, for a batch.
-    fn note_producer(
+    fn update_producer(
         &mut self,
         header: &BatchHeader,
         marker: Option<EndMarker>,
@@ -356,8 +361,8 @@ impl PartitionLog {
         // Chunks stay contiguous even if the leader's compaction left a gap before this batch.
         let offsets = header.base_offset.min(self.state.log_end)..header.next_offset();
         let stored = envelope::store(key, self.state.id, &batch);
-        if key.is_none() && !envelope::stays_plain(&batch) {
-            self.note_plain(write);
+        if key.is_none() && !envelope::is_never_encrypted(&batch) {
+            self.record_plaintext(write);
         }
         self.extend_chunk(offsets, stored.len() as u64, timestamp, chunk_ms_max, write);
         self.state.log_end = header.next_offset();
@@ -366,10 +371,10 @@ impl PartitionLog {
         write.put_checked(keys::batch(self.number, header.base_offset), stored);
     }
 
-    fn check_sequence(&self, header: &BatchHeader, origin: AppendOrigin) -> Result<Sequence, ErrorCode> {
+    fn check_sequence(&self, header: &BatchHeader, origin: AppendOrigin) -> Result<SequenceCheck, ErrorCode> {
         match self.producers.check(header, origin) {
-            Ok(Sequence::Duplicate { .. }) if sabotage::on(sabotage::DuplicateAccepted) => Ok(Sequence::New),
-            Err(_) if sabotage::on(sabotage::GapAccepted) => Ok(Sequence::New),
+            Ok(SequenceCheck::Duplicate { .. }) if sabotage::on(sabotage::DuplicateAccepted) => Ok(SequenceCheck::New),
+            Err(_) if sabotage::on(sabotage::GapAccepted) => Ok(SequenceCheck::New),
             verdict => verdict,
         }
     }
@@ -427,13 +432,13 @@ impl PartitionLog {
             return Ok(Vec::new());
         }
         match self.home.tail.read(self.number, from, up_to, bytes_max, at_least_one) {
-            Tail::Hit(mut batches) => {
+            TailLookup::Hit(mut batches) => {
                 if sabotage::on(sabotage::TruncatedFetch) && batches.len() > 2 {
                     batches.remove(1);
                 }
                 Ok(batches)
             }
-            Tail::Miss => Err(ColdRead { at_least_one, ..self.read_aside(from, up_to, bytes_max) }),
+            TailLookup::Miss => Err(ColdRead { at_least_one, ..self.read_aside(from, up_to, bytes_max) }),
         }
     }
 

@@ -78,7 +78,7 @@ impl LogCipher {
     /// True if this stored batch holds plaintext records although the topic is encrypted.
     pub fn lacks_encryption(&self, stored: &[u8]) -> bool {
         !envelope::is_envelope(stored)
-            && !envelope::stays_plain(stored)
+            && !envelope::is_never_encrypted(stored)
             && self.keys.generation(self.id.topic).is_some()
     }
 

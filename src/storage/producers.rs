@@ -1,7 +1,7 @@
 //! The idempotent and transactional producers of one partition (KIP-98; Kafka's `ProducerStateManager`). Pure.
 //!
 //! Invariants: `check` changes nothing and `note` rejects nothing, so the log may append between the two. The last
-//! [`BATCHES_KEPT`] batches of each producer are cached. `ongoing` holds exactly the producers with an open
+//! [`BATCHES_RETAINED`] batches of each producer are cached. `ongoing` holds exactly the producers with an open
 //! transaction, keyed by its first offset. Recording every batch of the log in order rebuilds the whole state. So does
 //! loading the producers' rows, so the last stable offset is correct after a restart.
 
@@ -24,14 +24,14 @@ use ottla_records::{BatchHeader, EndMarker, NO_SEQUENCE, NO_TIMESTAMP};
 
 /// Batches remembered per producer (`ProducerStateEntry.NUM_BATCHES_TO_RETAIN`): a client has at most as many in
 /// flight.
-pub const BATCHES_KEPT: usize = 5;
+pub const BATCHES_RETAINED: usize = 5;
 
 /// The memory that one producer takes in one partition, with its map entry and its cached batches.
 pub const PRODUCER_BYTES: usize = 300;
 
 /// The result of checking a produced batch's sequence number.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Sequence {
+pub enum SequenceCheck {
     /// The batch has the next sequence number, or is not from an idempotent producer, and should be appended.
     New,
     /// A duplicate: the producer gets the original offsets again, and nothing is written.
@@ -66,23 +66,23 @@ pub struct Producer {
     /// The last transaction that wrote here and has ended.
     ended: Option<EndedTransaction>,
     /// The cached batches, oldest first. All belong to the current epoch.
-    batches: VecDeque<PastBatch>,
+    batches: VecDeque<ProducerBatchMetadata>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct PastBatch {
+struct ProducerBatchMetadata {
     last_sequence: i32,
     last_offset: Offset,
     offset_delta: i32,
     append_time_ms: WallMillis,
 }
 
-impl PastBatch {
+impl ProducerBatchMetadata {
     fn base_offset(&self) -> Offset {
         self.last_offset.saturating_sub(i64::from(self.offset_delta))
     }
 
-    fn is_repeated_by(&self, header: &BatchHeader) -> bool {
+    fn is_duplicate_of(&self, header: &BatchHeader) -> bool {
         header.last_sequence() == self.last_sequence && header.last_offset_delta == self.offset_delta
     }
 }
@@ -115,10 +115,10 @@ impl Producer {
     }
 
     /// Checks the sequence of a batch that is not of an older epoch.
-    fn check_sequence(&self, header: &BatchHeader) -> Result<Sequence, ErrorCode> {
+    fn check_sequence(&self, header: &BatchHeader) -> Result<SequenceCheck, ErrorCode> {
         let is_new_epoch = header.producer_epoch != self.epoch;
-        if !is_new_epoch && let Some(past) = self.batches.iter().find(|past| past.is_repeated_by(header)) {
-            return Ok(Sequence::Duplicate {
+        if !is_new_epoch && let Some(past) = self.batches.iter().find(|past| past.is_duplicate_of(header)) {
+            return Ok(SequenceCheck::Duplicate {
                 base_offset: past.base_offset(),
                 last_offset: past.last_offset,
                 append_time_ms: past.append_time_ms,
@@ -131,7 +131,7 @@ impl Producer {
             tracing::debug!(producer, sequence, expected, "out of order sequence number");
             return Err(ErrorCode::OutOfOrderSequenceNumber);
         }
-        Ok(Sequence::New)
+        Ok(SequenceCheck::New)
     }
 
     /// Switches to `epoch`. Sequence numbers restart in every epoch.
@@ -183,27 +183,27 @@ impl Producers {
     /// lost to retention; see [`Producers::check_first`].
     ///
     /// Sequences are checked for clients only: a coordinator uses the same sequence for all batches of a producer.
-    pub fn check(&self, header: &BatchHeader, origin: AppendOrigin) -> Result<Sequence, ErrorCode> {
+    pub fn check(&self, header: &BatchHeader, origin: AppendOrigin) -> Result<SequenceCheck, ErrorCode> {
         if !header.has_producer() {
-            return Ok(Sequence::New);
+            return Ok(SequenceCheck::New);
         }
         let is_client = origin == AppendOrigin::Client;
         if is_client && header.base_sequence < 0 {
             return Err(ErrorCode::InvalidRecord);
         }
         let Some(producer) = self.producers.get(&header.producer_id) else {
-            return Ok(Sequence::New);
+            return Ok(SequenceCheck::New);
         };
         if header.producer_epoch < producer.epoch {
             return Err(ErrorCode::InvalidProducerEpoch);
         }
-        if is_client && let duplicate @ Sequence::Duplicate { .. } = producer.check_sequence(header)? {
+        if is_client && let duplicate @ SequenceCheck::Duplicate { .. } = producer.check_sequence(header)? {
             return Ok(duplicate);
         }
         if producer.txn_first_offset.is_some() && !header.is_transactional() {
             return Err(ErrorCode::InvalidTxnState);
         }
-        Ok(Sequence::New)
+        Ok(SequenceCheck::New)
     }
 
     /// For producers whose epoch is bumped with every transaction (KIP-890, Produce v12): an unknown one must start
@@ -240,10 +240,10 @@ impl Producers {
         producer.last_timestamp = header.max_timestamp;
         // A coordinator writes on a producer's behalf without a sequence.
         if header.base_sequence >= 0 {
-            if producer.batches.len() == BATCHES_KEPT {
+            if producer.batches.len() == BATCHES_RETAINED {
                 producer.batches.pop_front();
             }
-            producer.batches.push_back(PastBatch {
+            producer.batches.push_back(ProducerBatchMetadata {
                 last_sequence: header.last_sequence(),
                 last_offset: base_offset.saturating_add(i64::from(header.last_offset_delta)),
                 offset_delta: header.last_offset_delta,
@@ -434,11 +434,11 @@ fn decode(mut row: &[u8]) -> Result<(ProducerId, Producer), String> {
     let first_offset = row.try_get_i64().map_err(cut)?;
     producer.txn_first_offset = (first_offset >= 0).then_some(first_offset);
     let count = row.try_get_u8().map_err(cut)?;
-    if usize::from(count) > BATCHES_KEPT {
+    if usize::from(count) > BATCHES_RETAINED {
         return Err(format!("the producer state entry lists {count} batches, but the maximum is 5"));
     }
     for _ in 0..count {
-        producer.batches.push_back(PastBatch {
+        producer.batches.push_back(ProducerBatchMetadata {
             last_sequence: row.try_get_i32().map_err(cut)?,
             last_offset: row.try_get_i64().map_err(cut)?,
             offset_delta: row.try_get_i32().map_err(cut)?,
@@ -488,7 +488,7 @@ mod tests {
         let mut producers = Producers::new();
         for index in 0..batches {
             let header = batch(3, index * 2, 2);
-            assert_eq!(producers.check(&header, AppendOrigin::Client), Ok(Sequence::New));
+            assert_eq!(producers.check(&header, AppendOrigin::Client), Ok(SequenceCheck::New));
             producers.note(&header, 100 + i64::from(index) * 2, Some(500 + i64::from(index)), 1000);
         }
         producers
@@ -499,7 +499,7 @@ mod tests {
         let mut producers = Producers::new();
         let plain = batch(-1, -1, 1);
         let plain = BatchHeader { producer_id: -1, ..plain };
-        assert_eq!(producers.check(&plain, AppendOrigin::Client), Ok(Sequence::New));
+        assert_eq!(producers.check(&plain, AppendOrigin::Client), Ok(SequenceCheck::New));
         producers.note(&plain, 0, None, 0);
         assert_eq!(producers, Producers::new());
     }
@@ -513,7 +513,7 @@ mod tests {
     fn each_of_the_last_five_is_recognised() {
         let producers = after(7);
         for index in 2..7 {
-            let expected = Sequence::Duplicate {
+            let expected = SequenceCheck::Duplicate {
                 base_offset: 100 + index * 2,
                 last_offset: 101 + index * 2,
                 append_time_ms: 500 + index,
@@ -537,7 +537,7 @@ mod tests {
     fn a_gap_is_refused_and_the_next_is_not() {
         let producers = after(1);
         assert_eq!(producers.check(&batch(3, 3, 1), AppendOrigin::Client), Err(ErrorCode::OutOfOrderSequenceNumber));
-        assert_eq!(producers.check(&batch(3, 2, 1), AppendOrigin::Client), Ok(Sequence::New));
+        assert_eq!(producers.check(&batch(3, 2, 1), AppendOrigin::Client), Ok(SequenceCheck::New));
     }
 
     #[test]
@@ -545,15 +545,15 @@ mod tests {
         let mut producers = Producers::new();
         producers.note(&batch(0, i32::MAX - 1, 2), 0, None, 0);
         assert_eq!(producers.check(&batch(0, 1, 1), AppendOrigin::Client), Err(ErrorCode::OutOfOrderSequenceNumber));
-        assert_eq!(producers.check(&batch(0, 0, 1), AppendOrigin::Client), Ok(Sequence::New));
+        assert_eq!(producers.check(&batch(0, 0, 1), AppendOrigin::Client), Ok(SequenceCheck::New));
 
         let mut producers = Producers::new();
         let across = batch(0, i32::MAX, 3);
         producers.note(&across, 10, None, 5);
         assert_eq!(producers.by_id(ID).unwrap().last_sequence(), 1);
-        let duplicate = Sequence::Duplicate { base_offset: 10, last_offset: 12, append_time_ms: -1 };
+        let duplicate = SequenceCheck::Duplicate { base_offset: 10, last_offset: 12, append_time_ms: -1 };
         assert_eq!(producers.check(&across, AppendOrigin::Client), Ok(duplicate));
-        assert_eq!(producers.check(&batch(0, 2, 1), AppendOrigin::Client), Ok(Sequence::New));
+        assert_eq!(producers.check(&batch(0, 2, 1), AppendOrigin::Client), Ok(SequenceCheck::New));
     }
 
     #[test]
@@ -567,16 +567,16 @@ mod tests {
         );
         assert_eq!(producers.check(&batch(4, 2, 1), AppendOrigin::Client), Err(ErrorCode::OutOfOrderSequenceNumber));
         let first = batch(4, 0, 2);
-        assert_eq!(producers.check(&first, AppendOrigin::Client), Ok(Sequence::New));
+        assert_eq!(producers.check(&first, AppendOrigin::Client), Ok(SequenceCheck::New));
         producers.note(&first, 102, None, 0);
-        assert_eq!(producers.check(&batch(4, 2, 1), AppendOrigin::Client), Ok(Sequence::New));
+        assert_eq!(producers.check(&batch(4, 2, 1), AppendOrigin::Client), Ok(SequenceCheck::New));
         assert_eq!(producers.check(&batch(3, 2, 1), AppendOrigin::Client), Err(ErrorCode::InvalidProducerEpoch));
     }
 
     #[test]
     fn an_unknown_producer_may_start_anywhere_unless_its_epochs_are_bumped() {
         let producers = Producers::new();
-        assert_eq!(producers.check(&batch(0, 77, 1), AppendOrigin::Client), Ok(Sequence::New));
+        assert_eq!(producers.check(&batch(0, 77, 1), AppendOrigin::Client), Ok(SequenceCheck::New));
         assert_eq!(producers.check_first(&batch(0, 77, 1)), Ok(()));
         let in_txn = transactional(batch(0, 77, 1));
         assert_eq!(producers.check_first(&in_txn), Err(ErrorCode::OutOfOrderSequenceNumber));
@@ -590,9 +590,9 @@ mod tests {
         producers.note(&transactional(batch(0, 0, 1)), 5, None, 0);
         assert!(producers.has_open_txn(ID, 0) && !producers.has_open_txn(ID, 1) && !producers.has_open_txn(1, 0));
         assert_eq!(producers.check(&batch(0, 1, 1), AppendOrigin::Client), Err(ErrorCode::InvalidTxnState));
-        assert_eq!(producers.check(&transactional(batch(0, 1, 1)), AppendOrigin::Client), Ok(Sequence::New));
+        assert_eq!(producers.check(&transactional(batch(0, 1, 1)), AppendOrigin::Client), Ok(SequenceCheck::New));
         producers.note_marker(&marker(ID, 0), COMMIT, 6, 0);
-        assert_eq!(producers.check(&batch(0, 1, 1), AppendOrigin::Client), Ok(Sequence::New));
+        assert_eq!(producers.check(&batch(0, 1, 1), AppendOrigin::Client), Ok(SequenceCheck::New));
     }
 
     #[test]
@@ -639,7 +639,7 @@ mod tests {
         let replaced = EndMarker { coordinator_epoch: 0, ..COMMIT };
         assert_eq!(check(&producers, 4, 2, replaced), Err(ErrorCode::TransactionCoordinatorFenced));
         let next = transactional(batch(4, 0, 1));
-        assert_eq!(producers.check(&next, AppendOrigin::Client), Ok(Sequence::New), "sequences start anew");
+        assert_eq!(producers.check(&next, AppendOrigin::Client), Ok(SequenceCheck::New), "sequences start anew");
 
         producers.note(&transactional(batch(i16::MAX, 0, 1)), 12, None, 0);
         assert_eq!(check(&producers, i16::MAX, 2, ABORT), Ok(true), "there is no higher epoch");
@@ -652,7 +652,7 @@ mod tests {
             let mut producers = Producers::new();
             for offset in 10..13 {
                 let header = transactional(batch(1, sequence, 1));
-                assert_eq!(check(&producers, header), Ok(Sequence::New));
+                assert_eq!(check(&producers, header), Ok(SequenceCheck::New));
                 producers.note(&header, offset, None, 0);
             }
             assert_eq!(producers.by_id(ID).unwrap().last_sequence(), sequence);
@@ -759,9 +759,9 @@ mod tests {
                 };
                 let header = batch_of(id, epoch, sequence, count);
                 let header = if in_txn { transactional(header) } else { header };
-                if producers.check(&header, AppendOrigin::Client) == Ok(Sequence::New) {
+                if producers.check(&header, AppendOrigin::Client) == Ok(SequenceCheck::New) {
                     producers.note(&header, end, Some(end), end);
-                    let again = Sequence::Duplicate {
+                    let again = SequenceCheck::Duplicate {
                         base_offset: end,
                         last_offset: end + i64::from(count) - 1,
                         append_time_ms: end,

@@ -25,14 +25,14 @@ pub struct Space {
 
 /// The upper limit of the default reserve (`ottla.disk.reserve.bytes=-1`).
 const RESERVE_BYTES_MAX: u64 = 1 << 30;
-/// The default reserve is at most `1 / VOLUME_PARTS` of the volume.
-const VOLUME_PARTS: u64 = 20;
-/// Rejection ends when the free space exceeds the reserve by `1 / MARGIN_PARTS` of the reserve.
-const MARGIN_PARTS: u64 = 16;
-/// The next free-space check is due when `1 / UNSEEN_PARTS` of the reserve has been written.
-const UNSEEN_PARTS: u64 = 16;
+/// The default reserve is at most `1 / VOLUME_DIVISOR` of the volume.
+const VOLUME_DIVISOR: u64 = 20;
+/// Rejection ends when the free space exceeds the reserve by `1 / MARGIN_DIVISOR` of the reserve.
+const MARGIN_DIVISOR: u64 = 16;
+/// The next free-space check is due when `1 / UNCHECKED_DIVISOR` of the reserve has been written.
+const UNCHECKED_DIVISOR: u64 = 16;
 /// The minimum number of written bytes that triggers a check.
-const UNSEEN_BYTES_MIN: u64 = 1 << 20;
+const UNCHECKED_BYTES_MIN: u64 = 1 << 20;
 
 /// The change that a free-space check found.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -55,7 +55,7 @@ pub struct Reserve {
     since: AtomicU64,
     low: AtomicBool,
     /// See [`Reserve::pretend_reached`].
-    is_pretended: AtomicBool,
+    is_simulated: AtomicBool,
     /// The free space that the last rejected claim needed; 0 if there was none since the last credit.
     wanted: AtomicU64,
     /// The bytes that may be claimed even though space is low.
@@ -70,14 +70,14 @@ impl Reserve {
         let since = AtomicU64::new(0);
         let check_due = Notify::new();
         let free = AtomicU64::new(u64::MAX);
-        let (low, is_pretended, wanted, credit) = Default::default();
-        Reserve { setting, bytes, free, total: AtomicU64::new(0), since, low, is_pretended, wanted, credit, check_due }
+        let (low, is_simulated, wanted, credit) = Default::default();
+        Reserve { setting, bytes, free, total: AtomicU64::new(0), since, low, is_simulated, wanted, credit, check_due }
     }
 
     /// Starts or stops rejecting records as if the disk were full, regardless of free space. Used for fault injection
     /// in `ottla dev`.
     pub fn pretend_reached(&self, is_reached: bool) {
-        self.is_pretended.store(is_reached, Ordering::Relaxed);
+        self.is_simulated.store(is_reached, Ordering::Relaxed);
     }
 
     /// Records a measurement of free space, taken while `queued_bytes` were still to be written.
@@ -100,7 +100,7 @@ impl Reserve {
     /// Counts bytes that are about to be written.
     pub fn note(&self, bytes: u64) {
         let before = self.since.fetch_add(bytes, Ordering::Relaxed);
-        let step = (self.bytes() / UNSEEN_PARTS).max(UNSEEN_BYTES_MIN);
+        let step = (self.bytes() / UNCHECKED_DIVISOR).max(UNCHECKED_BYTES_MIN);
         if self.bytes() > 0 && before % step + bytes >= step {
             self.check_due.notify_one();
         }
@@ -150,7 +150,7 @@ impl Reserve {
 
     /// Whether records are rejected, as of the last check.
     pub fn is_low(&self) -> bool {
-        self.low.load(Ordering::Relaxed) || self.is_pretended.load(Ordering::Relaxed)
+        self.low.load(Ordering::Relaxed) || self.is_simulated.load(Ordering::Relaxed)
     }
 
     /// The size of the reserve.
@@ -170,11 +170,11 @@ impl Reserve {
 }
 
 fn reserve_bytes(setting: i64, total_bytes: u64) -> u64 {
-    u64::try_from(setting).unwrap_or(RESERVE_BYTES_MAX.min(total_bytes / VOLUME_PARTS))
+    u64::try_from(setting).unwrap_or(RESERVE_BYTES_MAX.min(total_bytes / VOLUME_DIVISOR))
 }
 
 fn is_low(left: u64, reserve: u64, was_low: bool) -> bool {
-    let margin = if was_low { reserve / MARGIN_PARTS } else { 0 };
+    let margin = if was_low { reserve / MARGIN_DIVISOR } else { 0 };
     left < reserve.saturating_add(margin)
 }
 

@@ -45,8 +45,8 @@ pub fn plan(
     let mut total: u64 = live.iter().map(|chunk| chunk.bytes).sum();
     let mut new_start = None;
     while let [oldest, rest @ ..] = live {
-        let goes =
-            is_too_old(oldest, settings.retention_ms, now_ms) || is_too_much(oldest, settings.retention_bytes, total);
+        let goes = is_expired(oldest, settings.retention_ms, now_ms)
+            || exceeds_size_limit(oldest, settings.retention_bytes, total);
         if !goes || oldest.next_offset > high_watermark {
             break;
         }
@@ -69,7 +69,9 @@ pub fn forecast(
     let mut left = bytes;
     for chunk in chunks {
         left = left.max(chunk.bytes);
-        if !is_too_old(&chunk, settings.retention_ms, now_ms) && !is_too_much(&chunk, settings.retention_bytes, left) {
+        if !is_expired(&chunk, settings.retention_ms, now_ms)
+            && !exceeds_size_limit(&chunk, settings.retention_bytes, left)
+        {
             break;
         }
         left -= chunk.bytes;
@@ -83,12 +85,12 @@ pub fn forecast(
     Some((planned(*settings)?, alone.map(|settings| planned(settings).is_some())))
 }
 
-fn is_too_old(chunk: &Chunk, retention_ms: i64, now_ms: WallMillis) -> bool {
+fn is_expired(chunk: &Chunk, retention_ms: i64, now_ms: WallMillis) -> bool {
     retention_ms >= 0 && chunk.max_timestamp >= 0 && now_ms.saturating_sub(chunk.max_timestamp) > retention_ms
 }
 
 /// True if the log still has `retention_bytes` without the chunk.
-fn is_too_much(chunk: &Chunk, retention_bytes: i64, total: u64) -> bool {
+fn exceeds_size_limit(chunk: &Chunk, retention_bytes: i64, total: u64) -> bool {
     u64::try_from(retention_bytes).is_ok_and(|wanted| total - chunk.bytes >= wanted)
 }
 

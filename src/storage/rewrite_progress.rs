@@ -12,7 +12,7 @@ const VERSION: u8 = 0;
 
 /// The target state of a log's batches.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub struct RewriteGoal {
+pub struct RewriteTarget {
     /// A job ID. No batch holds a record that is erased, or uses a key that is retired, by this job or an earlier one.
     pub order: u32,
     /// All batches are encrypted.
@@ -22,7 +22,7 @@ pub struct RewriteGoal {
 /// A pass in progress. The batches in `next..up_to` remain to be processed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RewritePass {
-    pub goal: RewriteGoal,
+    pub goal: RewriteTarget,
     pub next: Offset,
     pub up_to: Offset,
 }
@@ -30,7 +30,7 @@ pub struct RewritePass {
 /// The progress of the rewrite passes over a log.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct RewriteProgress {
-    pub reached: RewriteGoal,
+    pub reached: RewriteTarget,
     /// True if the log's former plaintext batches have also been removed from the files.
     pub is_wholly_encrypted: bool,
     pub pass: Option<RewritePass>,
@@ -41,19 +41,19 @@ pub struct RewriteProgress {
 impl RewriteProgress {
     /// The progress of a log that has no such row.
     pub const NOTHING: RewriteProgress = RewriteProgress {
-        reached: RewriteGoal { order: 0, is_encrypted: false },
+        reached: RewriteTarget { order: 0, is_encrypted: false },
         is_wholly_encrypted: false,
         pass: None,
         removed: RemovedRecords::new(),
     };
 
     /// True if no pass is needed for `goal`.
-    pub fn has_reached(&self, goal: RewriteGoal) -> bool {
+    pub fn has_reached(&self, goal: RewriteTarget) -> bool {
         self.reached.order >= goal.order && (self.reached.is_encrypted || !goal.is_encrypted)
     }
 
     /// Records that the log may hold plaintext batches. Returns true if that is a change.
-    pub(crate) fn forget_encryption(&mut self) -> bool {
+    pub(crate) fn mark_plaintext(&mut self) -> bool {
         self.is_wholly_encrypted = false;
         let of_pass = self.pass.as_mut().is_some_and(|pass| std::mem::take(&mut pass.goal.is_encrypted));
         std::mem::take(&mut self.reached.is_encrypted) || of_pass
@@ -82,10 +82,10 @@ impl RewriteProgress {
         let flags = rest.try_get_u8().ok().filter(|flags| *flags < 16)?;
         let [is_encrypted, is_wholly_encrypted, has_pass, pass_encrypts] =
             [0, 1, 2, 3].map(|bit| flags >> bit & 1 == 1);
-        let reached = RewriteGoal { order: rest.try_get_u32().ok()?, is_encrypted };
+        let reached = RewriteTarget { order: rest.try_get_u32().ok()?, is_encrypted };
         let mut progress = RewriteProgress { reached, is_wholly_encrypted, ..RewriteProgress::NOTHING };
         if has_pass {
-            let goal = RewriteGoal { order: rest.try_get_u32().ok()?, is_encrypted: pass_encrypts };
+            let goal = RewriteTarget { order: rest.try_get_u32().ok()?, is_encrypted: pass_encrypts };
             progress.pass = Some(RewritePass { goal, next: rest.try_get_i64().ok()?, up_to: rest.try_get_i64().ok()? });
         }
         while !rest.is_empty() {
@@ -101,8 +101,8 @@ mod tests {
 
     #[test]
     fn the_row_keeps_its_bytes_and_a_cut_one_is_refused() {
-        let pass = RewritePass { goal: RewriteGoal { order: 3, is_encrypted: true }, next: 4, up_to: 5 };
-        let reached = RewriteGoal { order: 2, is_encrypted: false };
+        let pass = RewritePass { goal: RewriteTarget { order: 3, is_encrypted: true }, next: 4, up_to: 5 };
+        let reached = RewriteTarget { order: 2, is_encrypted: false };
         let progress =
             RewriteProgress { reached, is_wholly_encrypted: false, pass: Some(pass), removed: [(3, 6)].into() };
         let row = progress.encode();

@@ -18,14 +18,14 @@ use parking_lot::Mutex;
 
 use super::keys::LogNumber;
 use ottla_base::ids::Offset;
-use reach::Reach;
+use reach::TailCacheSizer;
 use slabs::{SHARED_BYTES, Slabs};
 
 /// The memory overhead of a cached batch, and the total overhead that is not counted against the bound.
 const ENTRY_BYTES: usize = 128;
 const SPARE_BYTES: usize = 1 << 20;
 /// Batches evicted per acquisition of the lock, unless an append needs more. It keeps the lock short.
-const DROPPED_AT_ONCE: usize = 64;
+const EVICTIONS_PER_LOCK: usize = 64;
 /// `order` is compacted when its stale entries outnumber the cached batches by this many.
 const STALE_MAX: usize = 1024;
 
@@ -45,7 +45,7 @@ struct CachedLogs {
     bytes: usize,
     /// Bytes that were ever appended.
     appended: u64,
-    reach: Reach,
+    reach: TailCacheSizer,
     slabs: Slabs,
 }
 
@@ -56,7 +56,7 @@ pub struct TailCache {
 }
 
 /// The result of a cache lookup.
-pub enum Tail {
+pub enum TailLookup {
     /// Batches that begin with the one that holds the requested offset.
     Hit(Vec<Bytes>),
     /// The offset is older than the cached batches.
@@ -68,7 +68,7 @@ impl TailCache {
     pub fn new(bytes_max: usize) -> TailCache {
         let logs = HashMap::default();
         let order = VecDeque::new();
-        let reach = Reach::new(bytes_max);
+        let reach = TailCacheSizer::new(bytes_max);
         let state = CachedLogs { logs, order, count: 0, bytes: 0, appended: 0, reach, slabs: Slabs::default() };
         TailCache { state: Mutex::new(state), bytes_max }
     }
@@ -116,7 +116,14 @@ impl TailCache {
 
     /// Reads whole batches from the one that holds `from`, up to the batch that starts at `up_to`. Stops before
     /// `bytes_max` is passed, but returns the first batch in any case if `at_least_one`.
-    pub fn read(&self, log: LogNumber, from: Offset, up_to: Offset, bytes_max: usize, at_least_one: bool) -> Tail {
+    pub fn read(
+        &self,
+        log: LogNumber,
+        from: Offset,
+        up_to: Offset,
+        bytes_max: usize,
+        at_least_one: bool,
+    ) -> TailLookup {
         let mut state = self.state.lock();
         let state = &mut *state;
         let batches = match state.logs.get(&log) {
@@ -124,7 +131,7 @@ impl TailCache {
             _ => {
                 // The reader may catch up.
                 state.reach.read(usize::MAX);
-                return Tail::Miss;
+                return TailLookup::Miss;
             }
         };
         let start = index_of(batches, from);
@@ -141,7 +148,7 @@ impl TailCache {
         if let Some(first) = batches.get(start) {
             state.reach.read((state.appended - first.at) as usize);
         }
-        Tail::Hit(found)
+        TailLookup::Hit(found)
     }
 
     /// Records that a reader went to disk for a batch appended `back` bytes ago.
@@ -209,28 +216,28 @@ fn index_of(batches: &VecDeque<Cached>, offset: Offset) -> usize {
 }
 
 impl CachedLogs {
-    fn is_too_much(&self) -> bool {
-        self.bytes > self.reach.kept_bytes || self.bytes + self.count * ENTRY_BYTES > self.reach.bound + SPARE_BYTES
+    fn exceeds_size_limit(&self) -> bool {
+        self.bytes > self.reach.retained_bytes || self.bytes + self.count * ENTRY_BYTES > self.reach.bound + SPARE_BYTES
     }
 
     /// Evicts the oldest batches until the cache is at its target size. Stops early, returning true, once `least` bytes
-    /// and [`DROPPED_AT_ONCE`] batches are evicted.
+    /// and [`EVICTIONS_PER_LOCK`] batches are evicted.
     fn trim(&mut self, least: usize) -> bool {
         let mut count = 0;
         let end = self.bytes.saturating_sub(least);
-        while self.is_too_much() {
-            if count >= DROPPED_AT_ONCE && self.bytes <= end {
+        while self.exceeds_size_limit() {
+            if count >= EVICTIONS_PER_LOCK && self.bytes <= end {
                 return true;
             }
             let Some((log, at)) = self.order.pop_front() else { return false };
-            self.drop_oldest(log, at);
+            self.evict_oldest(log, at);
             count += 1;
         }
         false
     }
 
     /// Drops the batch that was appended to `log` at `at`, if it is still here.
-    fn drop_oldest(&mut self, log: LogNumber, at: u64) {
+    fn evict_oldest(&mut self, log: LogNumber, at: u64) {
         let Some(batches) = self.logs.get_mut(&log) else { return };
         if let Some(cached) = batches.pop_front_if(|oldest| oldest.at == at) {
             self.bytes -= cached.batch.len();
@@ -256,7 +263,7 @@ impl CachedLogs {
 
 #[cfg(test)]
 mod tests {
-    use super::reach::KEPT_BYTES_MIN;
+    use super::reach::RETAINED_BYTES_MIN;
     use super::*;
 
     fn hit(
@@ -268,8 +275,8 @@ mod tests {
         one: bool,
     ) -> Option<Vec<usize>> {
         match cache.read(log, from, up_to, max, one) {
-            Tail::Hit(batches) => Some(batches.iter().map(Bytes::len).collect()),
-            Tail::Miss => None,
+            TailLookup::Hit(batches) => Some(batches.iter().map(Bytes::len).collect()),
+            TailLookup::Miss => None,
         }
     }
 
@@ -315,7 +322,7 @@ mod tests {
             next
         };
         append(100);
-        assert_eq!(cache.bytes(), KEPT_BYTES_MIN, "no readers");
+        assert_eq!(cache.bytes(), RETAINED_BYTES_MIN, "no readers");
         assert_eq!(hit(&cache, 1, 0, 100, MIB, true), None);
         let end = append(31);
         assert_eq!(cache.bytes(), 32 * MIB, "a reader may catch up");
@@ -324,7 +331,7 @@ mod tests {
         assert_eq!(cache.bytes(), 12 * MIB, "twice as far back as the slowest was");
         assert_eq!(hit(&cache, 1, end - 3, end, MIB, true), Some(vec![MIB]));
         append(64);
-        assert_eq!(cache.bytes(), KEPT_BYTES_MIN);
+        assert_eq!(cache.bytes(), RETAINED_BYTES_MIN);
     }
 
     #[test]

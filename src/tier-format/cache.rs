@@ -15,9 +15,9 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use crate::meters::{TierMeters, TierWork};
+use crate::meters::{TierMetrics, TierOperation};
 use crate::packs::Packs;
-use crate::run::{AbortedRange, BLOCK_BYTES, RunHead};
+use crate::run::{AbortedRange, BLOCK_BYTES, RunHeader};
 use crate::tier_error::TierError;
 use ottla_base::env::Env;
 use ottla_base::ids::{Offset, TopicIdPartition};
@@ -26,15 +26,16 @@ use ottla_records::BatchHeader;
 
 /// Read-ahead for a sequential reader grows through 1, 2, 4, 8 and then 16 parts.
 const STREAK_MAX: u8 = 4;
-const REQUESTS_AT_ONCE: usize = 64;
+const CONCURRENT_REQUESTS: usize = 64;
 /// The minimum size charged for a part, which bounds the number of parts.
 const PART_BYTES_MIN: usize = 64 << 10;
 /// The delay before a failed fetch of a part is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
-/// A part that has not been used for `UNWANTED_AFTER` may be evicted for another part, unless its reader returns within
-/// `CONTESTED_FOR` after the space was first needed. A slow consumer requests all of its partitions in one fetch.
-const UNWANTED_AFTER: Duration = Duration::from_secs(5);
-const CONTESTED_FOR: Duration = Duration::from_secs(1);
+/// A part that has not been used for `EVICTABLE_AFTER` may be evicted for another part, unless its reader returns
+/// within `CONTENTION_PERIOD` after the space was first needed. A slow consumer requests all of its partitions in one
+/// fetch.
+const EVICTABLE_AFTER: Duration = Duration::from_secs(5);
+const CONTENTION_PERIOD: Duration = Duration::from_secs(1);
 const IDLE_AFTER: Duration = Duration::from_secs(30);
 
 /// Notifies a partition that a request made for it has finished.
@@ -42,7 +43,7 @@ pub type Wake = Arc<dyn Fn() + Send + Sync>;
 
 /// A read request: whole batches, from the one that contains `from` up to but excluding `up_to`. `from` must be in
 /// `log`.
-pub struct TierReading<'a> {
+pub struct TierReadRequest<'a> {
     pub id: TopicIdPartition,
     pub log: &'a RemoteLog,
     pub from: Offset,
@@ -77,12 +78,12 @@ pub enum TierRead {
 type PartId = (PackId, u32, Option<usize>);
 
 /// The head of a run, and the index and the batches of one of its blocks.
-type CachedBlock = (Arc<RunHead>, usize, Arc<[Bytes]>);
+type CachedBlock = (Arc<RunHeader>, usize, Arc<[Bytes]>);
 
 #[derive(Clone)]
 enum PartState {
     Loading,
-    Head(Arc<RunHead>),
+    Head(Arc<RunHeader>),
     Block(Arc<[Bytes]>),
     Failed { is_unreadable: bool },
 }
@@ -104,34 +105,34 @@ struct CachedParts {
     /// Of the parts that are not spent.
     wanted_bytes: usize,
     /// The start and end of the period in which readers have continuously needed free space.
-    contested: Option<(Instant, Instant)>,
+    contention: Option<(Instant, Instant)>,
 }
 
 pub(crate) struct RunCache {
     env: Env,
     packs: Packs,
-    meters: Arc<TierMeters>,
+    meters: Arc<TierMetrics>,
     bytes_max: usize,
     requests: Semaphore,
     parts: Mutex<CachedParts>,
 }
 
 /// The state of one read while it holds the cache lock.
-struct CacheVisit<'a> {
+struct LockedCacheRead<'a> {
     cache: &'a Arc<RunCache>,
     parts: &'a mut CachedParts,
-    reading: &'a TierReading<'a>,
+    reading: &'a TierReadRequest<'a>,
     now: Instant,
 }
 
 impl RunCache {
-    pub fn new(env: &Env, packs: Packs, meters: Arc<TierMeters>, bytes_max: usize) -> RunCache {
-        let requests = Semaphore::new(REQUESTS_AT_ONCE);
+    pub fn new(env: &Env, packs: Packs, meters: Arc<TierMetrics>, bytes_max: usize) -> RunCache {
+        let requests = Semaphore::new(CONCURRENT_REQUESTS);
         RunCache { env: env.clone(), packs, meters, bytes_max, requests, parts: Mutex::default() }
     }
 
-    pub fn read(self: &Arc<Self>, reading: &TierReading<'_>) -> TierRead {
-        let mut visit = CacheVisit { cache: self, parts: &mut self.parts.lock(), reading, now: self.env.now() };
+    pub fn read(self: &Arc<Self>, reading: &TierReadRequest<'_>) -> TierRead {
+        let mut visit = LockedCacheRead { cache: self, parts: &mut self.parts.lock(), reading, now: self.env.now() };
         let mut found = TierBatches { job: u32::MAX, ..TierBatches::default() };
         let mut next = reading.from;
         let mut bytes = 0;
@@ -183,7 +184,7 @@ impl RunCache {
     }
 
     /// Fetches a part. A run of at most about one block is fetched whole, together with its head.
-    async fn load(&self, id: TopicIdPartition, run: Run, block: Option<(Arc<RunHead>, usize)>) {
+    async fn load(&self, id: TopicIdPartition, run: Run, block: Option<(Arc<RunHeader>, usize)>) {
         let _turn = self.requests.acquire().await;
         let part = (run.pack, run.position, block.as_ref().map(|(_, index)| *index));
         let head_state = |head| PartState::Head(Arc::new(head));
@@ -195,8 +196,8 @@ impl RunCache {
             None => self.packs.head(id, &run).await.map(|head| (head_state(head), Vec::new())),
         };
         let bytes = loaded.is_ok().then(|| length_of(&run, block.as_ref()) as u64);
-        self.meters.count(TierWork::Fetch, id.topic, bytes);
-        self.meters.note(TierWork::Fetch, self.env.wall_ms(), loaded.as_ref().err().map(TierError::to_string));
+        self.meters.count(TierOperation::Fetch, id.topic, bytes);
+        self.meters.note(TierOperation::Fetch, self.env.wall_ms(), loaded.as_ref().err().map(TierError::to_string));
         let (state, blocks) = loaded.unwrap_or_else(|error| {
             (PartState::Failed { is_unreadable: !matches!(error, TierError::Unavailable(_)) }, Vec::new())
         });
@@ -213,7 +214,7 @@ impl RunCache {
     }
 }
 
-impl CacheVisit<'_> {
+impl LockedCacheRead<'_> {
     /// Returns the block of `run` that contains `offset`, or else the outcome to report to the reader.
     fn block_at(&mut self, run: &Run, offset: Offset, streak: &mut u8) -> Result<CachedBlock, TierRead> {
         let PartState::Head(head) = self.touch(run, None, streak)? else { return Err(TierRead::Pending) };
@@ -229,7 +230,7 @@ impl CacheVisit<'_> {
     fn touch(
         &mut self,
         run: &Run,
-        block: Option<(Arc<RunHead>, usize)>,
+        block: Option<(Arc<RunHeader>, usize)>,
         streak: &mut u8,
     ) -> Result<PartState, TierRead> {
         let id = (run.pack, run.position, block.as_ref().map(|(_, index)| *index));
@@ -284,7 +285,7 @@ impl CacheVisit<'_> {
 
     /// Starts fetching a part, unless it is already cached or there is no free space. Read-ahead may use half of the
     /// cache.
-    fn request(&mut self, run: &Run, block: Option<(Arc<RunHead>, usize)>, streak: u8, is_needed: bool) {
+    fn request(&mut self, run: &Run, block: Option<(Arc<RunHeader>, usize)>, streak: u8, is_needed: bool) {
         let id = (run.pack, run.position, block.as_ref().map(|(_, index)| *index));
         let bytes = length_of(run, block.as_ref()).max(PART_BYTES_MIN);
         let bytes_max = self.cache.bytes_max;
@@ -337,10 +338,10 @@ impl CachedParts {
     /// part, need it.
     fn shrink_to(&mut self, bytes: usize, next: PartId, now: Instant) -> bool {
         if self.bytes > bytes {
-            let since = self.contested.filter(|(_, last)| now < *last + UNWANTED_AFTER / 2).map_or(now, |it| it.0);
-            self.contested = Some((since, now));
+            let since = self.contention.filter(|(_, last)| now < *last + EVICTABLE_AFTER / 2).map_or(now, |it| it.0);
+            self.contention = Some((since, now));
             let is_unwanted =
-                |part: &CachedPart| now >= since + CONTESTED_FOR && part.is_untouched(now, UNWANTED_AFTER);
+                |part: &CachedPart| now >= since + CONTENTION_PERIOD && part.is_untouched(now, EVICTABLE_AFTER);
             let leads_on = |&(pack, position, block): &PartId| {
                 let mut blocks = self.by_id.range((pack, position, Some(0))..=(pack, position, Some(usize::MAX)));
                 block.is_none() && ((pack, position) == (next.0, next.1) || blocks.any(|(_, it)| !it.is_spent))
@@ -361,7 +362,7 @@ fn is_small(run: &Run) -> bool {
 }
 
 /// The size of the request for a block or a head.
-fn length_of(run: &Run, block: Option<&(Arc<RunHead>, usize)>) -> usize {
+fn length_of(run: &Run, block: Option<&(Arc<RunHeader>, usize)>) -> usize {
     match block {
         Some((head, index)) => head.blocks[*index].length as usize,
         None if is_small(run) => run.length as usize,

@@ -59,7 +59,7 @@ pub(crate) type IndexPiece = (PieceKey, Arc<Vec<Run>>);
 /// A part of an index, relative to its start, with its checksum.
 pub(crate) type IndexPart = (Range<u32>, u32);
 
-pub(crate) struct IndexHead {
+pub(crate) struct IndexHeader {
     pub packs: IndexPart,
     /// The blocks, each with the key of its last piece.
     pub blocks: Vec<(PieceKey, IndexPart)>,
@@ -101,7 +101,7 @@ impl IndexContents {
     /// Reads the `stored` bytes of the index at `place`.
     pub(crate) fn decode(place: &Run, stored: &[u8]) -> Result<IndexContents, TierError> {
         let part = |(range, _): &IndexPart| stored.get(range.start as usize..range.end as usize).unwrap_or_default();
-        let head = IndexHead::decode(place, part(&(0..place.head_length, 0)))?;
+        let head = IndexHeader::decode(place, part(&(0..place.head_length, 0)))?;
         let packs = decode_packs(place, &head.packs, part(&head.packs))?;
         let mut logs: BTreeMap<TopicIdPartition, IndexedLog> = BTreeMap::new();
         for (_, block) in &head.blocks {
@@ -133,8 +133,8 @@ impl IndexContents {
     }
 }
 
-impl IndexHead {
-    pub(crate) fn decode(place: &Run, stored: &[u8]) -> Result<IndexHead, TierError> {
+impl IndexHeader {
+    pub(crate) fn decode(place: &Run, stored: &[u8]) -> Result<IndexHeader, TierError> {
         let mut fields = checked(place, place.head_checksum, stored)?;
         if fields.u8()? != VERSION {
             return Err(unreadable(place, "it was written by a newer version"));
@@ -148,7 +148,7 @@ impl IndexHead {
         };
         let packs = take_part(&mut fields)?;
         let blocks = fields.list(PIECE_BYTES_MIN, |fields| Ok((take_key(fields)?, take_part(fields)?)))?;
-        Ok(IndexHead { packs, blocks })
+        Ok(IndexHeader { packs, blocks })
     }
 }
 

@@ -13,10 +13,10 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::cache::{TierRead, Wake};
-use crate::index::{self, IndexContents, IndexHead, IndexPart, IndexPiece, IndexedPack, PieceKey};
-use crate::meters::{TierMeters, TierWork};
+use crate::index::{self, IndexContents, IndexHeader, IndexPart, IndexPiece, IndexedPack, PieceKey};
+use crate::meters::{TierMetrics, TierOperation};
 use crate::packs::Packs;
-use crate::rereading::read_unless_damaged;
+use crate::rereading::read_with_retries;
 use crate::tier_error::TierError;
 use ottla_base::env::Env;
 use ottla_base::ids::{Offset, TopicIdPartition, WallMillis};
@@ -53,12 +53,12 @@ type IndexPartId = (PackId, u32);
 
 #[derive(Clone)]
 enum CachedIndexPart {
-    Head(Arc<IndexHead>),
+    Head(Arc<IndexHeader>),
     Block(Arc<[IndexPiece]>),
 }
 
 /// The head of the index at this place, or one of its blocks.
-type WantedPart = (Run, Option<IndexPart>);
+type IndexPartRequest = (Run, Option<IndexPart>);
 
 #[derive(Default)]
 struct IndexCache {
@@ -95,11 +95,11 @@ impl IndexReader {
     /// Reads only the pack list of the index at `place`.
     pub async fn packs_of(&self, place: Run) -> Result<BTreeMap<PackId, IndexedPack>, TierError> {
         let read = || async move {
-            let head = IndexHead::decode(&place, &self.read(&place, &(0..place.head_length)).await?)?;
+            let head = IndexHeader::decode(&place, &self.read(&place, &(0..place.head_length)).await?)?;
             let stored = self.read(&place, &head.packs.0).await?;
             self.env.blocking(move || index::decode_packs(&place, &head.packs, &stored)).await
         };
-        read_unless_damaged(read).await
+        read_with_retries(read).await
     }
 
     /// Finds the runs that match `query`. Returns `None` if no run of the span matches.
@@ -117,10 +117,10 @@ impl IndexReader {
     /// Returns the runs starting with the one that contains the offset of `query`, if that needs no request to the
     /// bucket. Otherwise, `wake` is called when the caller should try again. A failure is reported once per attempt,
     /// and only if `takes_errors` is set.
-    pub fn locate_now(
+    pub fn try_locate(
         self: &Arc<Self>,
         indexes: &TierIndexes,
-        meters: &Arc<TierMeters>,
+        meters: &Arc<TierMetrics>,
         query: RunQuery,
         wake: &Wake,
         takes_errors: bool,
@@ -130,7 +130,7 @@ impl IndexReader {
         let wanted = match cache.search(indexes, query).map(|found| checked(indexes, query, found)) {
             Ok(Ok(Some((_, runs)))) => return Ok(runs),
             Ok(failed) => {
-                meters.note(TierWork::Fetch, self.env.wall_ms(), failed.err().map(|why| why.to_string()));
+                meters.note(TierOperation::Fetch, self.env.wall_ms(), failed.err().map(|why| why.to_string()));
                 return Err(TierRead::Unreadable);
             }
             Err(wanted) => wanted,
@@ -151,10 +151,10 @@ impl IndexReader {
         Err(TierRead::Pending)
     }
 
-    async fn load_for_fetches(self: Arc<Self>, wanted: WantedPart, meters: Arc<TierMeters>) {
+    async fn load_for_fetches(self: Arc<Self>, wanted: IndexPartRequest, meters: Arc<TierMetrics>) {
         let id = id_of(&wanted);
         let failure = self.load(wanted).await.err();
-        meters.note(TierWork::Fetch, self.env.wall_ms(), failure.as_ref().map(TierError::to_string));
+        meters.note(TierOperation::Fetch, self.env.wall_ms(), failure.as_ref().map(TierError::to_string));
         let waiting = {
             let mut cache = self.cache.lock();
             let failed = failure.map(|why| (id, (self.env.now(), !matches!(why, TierError::Unavailable(_)))));
@@ -164,13 +164,13 @@ impl IndexReader {
         waiting.values().for_each(|wake| wake());
     }
 
-    async fn load(&self, wanted: WantedPart) -> Result<(), TierError> {
+    async fn load(&self, wanted: IndexPartRequest) -> Result<(), TierError> {
         let place = &wanted.0;
         let range = wanted.1.as_ref().map_or(0..wanted.0.head_length, |(range, _)| range.clone());
         let stored = self.read(place, &range).await?;
         let part = match &wanted.1 {
             Some(block) => CachedIndexPart::Block(index::decode_block(place, block, &stored)?.into()),
-            None => CachedIndexPart::Head(Arc::new(IndexHead::decode(place, &stored)?)),
+            None => CachedIndexPart::Head(Arc::new(IndexHeader::decode(place, &stored)?)),
         };
         self.cache.lock().insert(id_of(&wanted), part, 2 * stored.len() + 1024);
         Ok(())
@@ -184,7 +184,7 @@ impl IndexReader {
 
 impl IndexCache {
     /// Returns the first matching piece, or the part that must be loaded to continue the search.
-    fn search(&mut self, indexes: &TierIndexes, query: RunQuery) -> Result<Option<LocatedRuns>, WantedPart> {
+    fn search(&mut self, indexes: &TierIndexes, query: RunQuery) -> Result<Option<LocatedRuns>, IndexPartRequest> {
         let Some(span) = indexes.span(query.id) else { return Ok(None) };
         let newest = indexes.summaries().next_back().map_or(0, |(number, _)| number);
         let mut numbers = span.first.index..newest.saturating_add(1);
@@ -207,7 +207,7 @@ impl IndexCache {
         Ok(found)
     }
 
-    fn probe(&mut self, place: Run, query: RunQuery) -> Result<Option<Arc<Vec<Run>>>, WantedPart> {
+    fn probe(&mut self, place: Run, query: RunQuery) -> Result<Option<Arc<Vec<Run>>>, IndexPartRequest> {
         let Some(CachedIndexPart::Head(head)) = self.touch((place.pack, 0)) else { return Err((place, None)) };
         let first = head.blocks.partition_point(|(key, _)| query.is_after(key));
         let Some((_, block)) = head.blocks.get(first) else { return Ok(None) };
@@ -237,7 +237,7 @@ impl IndexCache {
     }
 }
 
-fn id_of((place, block): &WantedPart) -> IndexPartId {
+fn id_of((place, block): &IndexPartRequest) -> IndexPartId {
     (place.pack, block.as_ref().map_or(0, |(range, _)| range.start))
 }
 
@@ -249,7 +249,7 @@ fn checked(
 ) -> Result<Option<LocatedRuns>, TierError> {
     let Some(span) = indexes.span(query.id).filter(|span| query.offset < span.to) else { return Ok(None) };
     let found = found.map(|(number, runs)| match runs.last().is_some_and(|last| last.to > span.to) {
-        true => (number, Arc::new(cut_runs(&runs, span.to))),
+        true => (number, Arc::new(truncate_runs(&runs, span.to))),
         false => (number, runs),
     });
     let found = found.filter(|(_, runs)| runs.last().is_some_and(|last| last.to > query.offset));
@@ -266,6 +266,6 @@ fn checked(
 }
 
 /// The part of `runs` below `end`, which is the end of a batch.
-pub fn cut_runs(runs: &[Run], end: Offset) -> Vec<Run> {
+pub fn truncate_runs(runs: &[Run], end: Offset) -> Vec<Run> {
     runs.iter().take_while(|run| run.from < end).map(|run| Run { to: run.to.min(end), ..*run }).collect()
 }

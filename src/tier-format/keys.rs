@@ -53,7 +53,7 @@ impl TierKeys {
     pub async fn rewrap(&self, id: u64) -> Result<(), TierError> {
         let name = name_of(id);
         let wrapped = self.bucket.get(&name).await.map_err(|error| TierError::of(&name, error))?;
-        match self.needed_root()?.is_current(&wrapped) {
+        match self.require_root_keys()?.is_current(&wrapped) {
             true => Ok(()),
             false => self.put(&self.unwrap(&wrapped, &name).await?).await,
         }
@@ -69,7 +69,7 @@ impl TierKeys {
     }
 
     /// Writes a key from memory into the bucket again; false if it is not in memory.
-    pub async fn put_again(&self, id: u64) -> Result<bool, TierError> {
+    pub async fn reupload(&self, id: u64) -> Result<bool, TierError> {
         let Some(key) = self.known.lock().get(&id).cloned() else { return Ok(false) };
         self.put(&key).await.map(|()| true)
     }
@@ -92,14 +92,14 @@ impl TierKeys {
 
     /// Reloads the root keys from their source.
     pub async fn reload_root(&self) -> Result<(), TierError> {
-        let root = self.needed_root()?.clone();
+        let root = self.require_root_keys()?.clone();
         self.env.blocking(move || root.reload()).await.map_err(|error| TierError::Unreadable(error.to_string()))
     }
 
     /// Unwraps the key of the object `name`. Another node may have wrapped it with a root key that was just added to
     /// the root key source.
     pub(crate) async fn unwrap(&self, wrapped: &[u8], name: &str) -> Result<DataKey, TierError> {
-        let root = self.needed_root()?;
+        let root = self.require_root_keys()?;
         if let Ok(key) = root.unwrap(wrapped, name.as_bytes()) {
             return Ok(key);
         }
@@ -110,11 +110,11 @@ impl TierKeys {
 
     async fn put(&self, key: &DataKey) -> Result<(), TierError> {
         let name = name_of(key.id());
-        let wrapped = self.needed_root()?.wrap(key, name.as_bytes());
+        let wrapped = self.require_root_keys()?.wrap(key, name.as_bytes());
         self.bucket.put(&name, vec![wrapped.into()]).await.map_err(|error| TierError::of(&name, error))
     }
 
-    fn needed_root(&self) -> Result<&RootKeys, TierError> {
+    fn require_root_keys(&self) -> Result<&RootKeys, TierError> {
         let unset = || {
             TierError::Unreadable(
                 "the data in tiered storage is encrypted, but ottla.encryption.root.key is not set".into(),

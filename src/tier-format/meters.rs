@@ -8,7 +8,7 @@ use ottla_base::ids::{TopicId, WallMillis};
 
 /// A kind of work in the tier.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum TierWork {
+pub enum TierOperation {
     Copy,
     Fetch,
     /// Advancing the log start offset.
@@ -25,7 +25,7 @@ pub enum TierWork {
 
 /// How many objects in the bucket depend on one root key.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub struct RootKeyUse {
+pub struct RootKeyUsage {
     pub keys: u64,
     pub restore_points: u64,
 }
@@ -48,22 +48,22 @@ pub struct TierFailure {
 }
 
 #[derive(Default)]
-struct TierReadings {
-    by_topic: BTreeMap<(TopicId, TierWork), TierCounts>,
-    totals: BTreeMap<TierWork, TierCounts>,
-    failures: BTreeMap<TierWork, TierFailure>,
+struct TierMetricValues {
+    by_topic: BTreeMap<(TopicId, TierOperation), TierCounts>,
+    totals: BTreeMap<TierOperation, TierCounts>,
+    failures: BTreeMap<TierOperation, TierFailure>,
     restore_point_ms: Option<WallMillis>,
     written_ms: Option<WallMillis>,
-    root_keys: Option<BTreeMap<u64, RootKeyUse>>,
+    root_keys: Option<BTreeMap<u64, RootKeyUsage>>,
 }
 
 /// The meters of one broker's tier.
 #[derive(Default)]
-pub struct TierMeters(Mutex<TierReadings>);
+pub struct TierMetrics(Mutex<TierMetricValues>);
 
-impl TierMeters {
+impl TierMetrics {
     /// Counts a request for a topic, with its size. If `bytes` is `None`, the request is counted as failed.
-    pub fn count(&self, work: TierWork, topic: TopicId, bytes: Option<u64>) {
+    pub fn count(&self, work: TierOperation, topic: TopicId, bytes: Option<u64>) {
         let readings = &mut *self.0.lock();
         for counts in [readings.by_topic.entry((topic, work)).or_default(), readings.totals.entry(work).or_default()] {
             counts.requests += 1;
@@ -72,11 +72,11 @@ impl TierMeters {
         }
     }
 
-    pub fn of_topic(&self, work: TierWork, topic: TopicId) -> TierCounts {
+    pub fn of_topic(&self, work: TierOperation, topic: TopicId) -> TierCounts {
         self.0.lock().by_topic.get(&(topic, work)).copied().unwrap_or_default()
     }
 
-    pub fn total(&self, work: TierWork) -> TierCounts {
+    pub fn total(&self, work: TierOperation) -> TierCounts {
         self.0.lock().totals.get(&work).copied().unwrap_or_default()
     }
 
@@ -87,7 +87,7 @@ impl TierMeters {
 
     /// Records the outcome of an attempt. Logs when the work starts failing, once a minute while it fails, and when it
     /// recovers.
-    pub fn note(&self, work: TierWork, now_ms: WallMillis, failure: Option<String>) {
+    pub fn note(&self, work: TierOperation, now_ms: WallMillis, failure: Option<String>) {
         let failures = &mut self.0.lock().failures;
         match (failure, failures.remove(&work)) {
             (Some(why), before) => {
@@ -103,7 +103,7 @@ impl TierMeters {
     }
 
     /// The kinds of work whose last attempt failed.
-    pub fn failures(&self) -> Vec<(TierWork, TierFailure)> {
+    pub fn failures(&self) -> Vec<(TierOperation, TierFailure)> {
         self.0.lock().failures.iter().map(|(work, failure)| (*work, failure.clone())).collect()
     }
 
@@ -120,11 +120,11 @@ impl TierMeters {
     }
 
     /// On the tier maintainer, once it has checked the bucket: the root keys that the bucket's objects need, by id.
-    pub fn root_keys(&self) -> Option<BTreeMap<u64, RootKeyUse>> {
+    pub fn root_keys(&self) -> Option<BTreeMap<u64, RootKeyUsage>> {
         self.0.lock().root_keys.clone()
     }
 
-    pub fn set_root_keys(&self, root_keys: Option<BTreeMap<u64, RootKeyUse>>) {
+    pub fn set_root_keys(&self, root_keys: Option<BTreeMap<u64, RootKeyUsage>>) {
         self.0.lock().root_keys = root_keys;
     }
 

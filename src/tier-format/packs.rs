@@ -7,8 +7,8 @@ use bytes::Bytes;
 
 use crate::keys::TierKeys;
 use crate::pack::{self, PackWriter, TRAILER_BYTES};
-use crate::rereading::read_unless_damaged;
-use crate::run::{RunHead, RunOpener};
+use crate::rereading::read_with_retries;
+use crate::run::{RunDecoder, RunHeader};
 use crate::tier_error::TierError;
 use ottla_base::env::Env;
 use ottla_base::ids::{KafkaUuid, TopicIdPartition};
@@ -112,11 +112,11 @@ impl Packs {
             let start = end.checked_sub(length).ok_or_else(short)?;
             pack::read_table(&self.get(pack, start..end).await?, checksum, start)
         };
-        read_unless_damaged(read).await
+        read_with_retries(read).await
     }
 
-    pub async fn head(&self, id: TopicIdPartition, run: &Run) -> Result<RunHead, TierError> {
-        let opener = self.opener(id, run).await?;
+    pub async fn head(&self, id: TopicIdPartition, run: &Run) -> Result<RunHeader, TierError> {
+        let opener = self.run_decoder(id, run).await?;
         opener.head(self.part(run, 0, run.head_length).await?)
     }
 
@@ -125,10 +125,10 @@ impl Packs {
         &self,
         id: TopicIdPartition,
         run: &Run,
-        head: &Arc<RunHead>,
+        head: &Arc<RunHeader>,
         index: usize,
     ) -> Result<Vec<Bytes>, TierError> {
-        let opener = self.opener(id, run).await?;
+        let opener = self.run_decoder(id, run).await?;
         let block = head.blocks[index];
         let head = head.clone();
         let stored = self.part(run, block.position, block.length).await?;
@@ -136,7 +136,7 @@ impl Packs {
     }
 
     /// The head of a run and the batches of each of its blocks, with one request.
-    pub async fn whole(&self, id: TopicIdPartition, run: &Run) -> Result<(RunHead, Vec<Vec<Bytes>>), TierError> {
+    pub async fn whole(&self, id: TopicIdPartition, run: &Run) -> Result<(RunHeader, Vec<Vec<Bytes>>), TierError> {
         self.open(id, run, self.part(run, 0, run.length).await?).await
     }
 
@@ -146,14 +146,14 @@ impl Packs {
         id: TopicIdPartition,
         run: &Run,
         stored: Bytes,
-    ) -> Result<(RunHead, Vec<Vec<Bytes>>), TierError> {
+    ) -> Result<(RunHeader, Vec<Vec<Bytes>>), TierError> {
         if stored.len() != run.length as usize || run.head_length > run.length {
             return Err(TierError::Unreadable(format!(
                 "a section of tiered storage object {} has an invalid length",
                 name_of(run.pack)
             )));
         }
-        let opener = self.opener(id, run).await?;
+        let opener = self.run_decoder(id, run).await?;
         let open = move || {
             let head = opener.head(stored.slice(..opener.run.head_length as usize))?;
             let blocks = head.blocks.iter().enumerate().map(|(index, block)| {
@@ -177,9 +177,9 @@ impl Packs {
         self.get(run.pack, start..start + u64::from(length)).await
     }
 
-    async fn opener(&self, id: TopicIdPartition, run: &Run) -> Result<RunOpener, TierError> {
+    async fn run_decoder(&self, id: TopicIdPartition, run: &Run) -> Result<RunDecoder, TierError> {
         let key = if run.key == 0 { None } else { Some(self.keys.get(run.key).await?) };
-        Ok(RunOpener { id, run: *run, key })
+        Ok(RunDecoder { id, run: *run, key })
     }
 }
 

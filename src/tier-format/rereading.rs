@@ -11,7 +11,7 @@ use ottla_tier_store::BucketError;
 const READS_MAX: usize = 5;
 
 /// Repeats `read`, which verifies what it reads, while it fails with [`TierError::Unreadable`].
-pub async fn read_unless_damaged<T, F>(read: impl Fn() -> F) -> Result<T, TierError>
+pub async fn read_with_retries<T, F>(read: impl Fn() -> F) -> Result<T, TierError>
 where
     F: Future<Output = Result<T, TierError>>,
 {
@@ -54,7 +54,7 @@ mod tests {
     async fn only_repeated_failures_count_as_damage() {
         for (failures, is_read) in [(0, true), (READS_MAX - 1, true), (READS_MAX, false)] {
             let reads = &std::cell::Cell::new(0);
-            let outcome = read_unless_damaged(|| async move {
+            let outcome = read_with_retries(|| async move {
                 let is_corrupted = reads.replace(reads.get() + 1) < failures;
                 if is_corrupted { Err(TierError::Unreadable("checksum mismatch".into())) } else { Ok(()) }
             });

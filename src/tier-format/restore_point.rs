@@ -46,7 +46,7 @@ pub struct RestorePoint {
 
 /// The header fields of a restore point. They have no checksum of their own.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct RestorePointHead {
+pub struct RestorePointHeader {
     pub written_ms: WallMillis,
     /// The id of the root key that decrypts the restore point; `None` if it is not encrypted.
     pub root: Option<u64>,
@@ -61,7 +61,7 @@ impl RestorePointName {
 }
 
 impl Packs {
-    pub async fn restore_point_head(&self, name: RestorePointName) -> Result<RestorePointHead, TierError> {
+    pub async fn restore_point_header(&self, name: RestorePointName) -> Result<RestorePointHeader, TierError> {
         let name = name.to_string();
         let bytes = read_confirmed(&name, || self.bucket().get_range(&name, 0..HEAD_BYTES)).await?;
         let mut fields = FieldReader::new(&bytes);
@@ -70,7 +70,7 @@ impl Packs {
         let wrapped_bytes = fields.u32()?;
         let root = fields.u64()?;
         match magic == MAGIC {
-            true => Ok(RestorePointHead { written_ms, root: (wrapped_bytes > 0).then_some(root) }),
+            true => Ok(RestorePointHeader { written_ms, root: (wrapped_bytes > 0).then_some(root) }),
             false => Err(TierError::Unreadable(format!("{name} is damaged or was written by a newer version"))),
         }
     }

@@ -47,7 +47,7 @@ pub struct RunBlock {
 
 /// The index of a run.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct RunHead {
+pub struct RunHeader {
     pub blocks: Vec<RunBlock>,
     /// The aborted transactions that overlap the run, by first offset.
     pub aborted: Vec<AbortedRange>,
@@ -247,14 +247,14 @@ fn associated(id: TopicIdPartition, run: &Run, index: u32) -> Vec<u8> {
 }
 
 /// Verifies and decrypts the stored bytes of one run of a partition.
-pub(crate) struct RunOpener {
+pub(crate) struct RunDecoder {
     pub id: TopicIdPartition,
     pub run: Run,
     pub key: Option<DataKey>,
 }
 
-impl RunOpener {
-    pub fn head(&self, stored: Bytes) -> Result<RunHead, TierError> {
+impl RunDecoder {
+    pub fn head(&self, stored: Bytes) -> Result<RunHeader, TierError> {
         let plain = self.open(HEAD, stored, self.run.head_checksum)?;
         let fields = &mut FieldReader::new(&plain);
         if fields.u8()? != HEAD_VERSION {
@@ -278,13 +278,13 @@ impl RunOpener {
         blocks.truncate(1 + blocks.partition_point(|block| block.to < self.run.to));
         blocks.last_mut().into_iter().for_each(|last| last.to = self.run.to);
         match is_whole && blocks.is_sorted_by(|earlier, later| earlier.to < later.to) {
-            true => Ok(RunHead { blocks, aborted }),
+            true => Ok(RunHeader { blocks, aborted }),
             false => Err(self.unreadable("the header does not match the tiered storage manifest")),
         }
     }
 
     /// Decodes the batches of block `index`. Each is validated like a batch read from disk.
-    pub fn block(&self, head: &RunHead, index: usize, stored: Bytes) -> Result<Vec<Bytes>, TierError> {
+    pub fn block(&self, head: &RunHeader, index: usize, stored: Bytes) -> Result<Vec<Bytes>, TierError> {
         let block = head.blocks[index];
         let plain = self.open(index as u32, stored, block.checksum)?;
         let mut end = index.checked_sub(1).map_or(self.run.from, |before| head.blocks[before].to);

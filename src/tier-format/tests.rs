@@ -104,7 +104,7 @@ async fn a_reader_gets_every_batch_once_with_one_request_for_each_part() {
     let read = async |from| loop {
         let told = changes.clone();
         let wake: Wake = Arc::new(move || told.notify_one());
-        let reading = TierReading { id: ID, log: &log, from, up_to: 21, bytes_max: 1, at_least_one: true, wake };
+        let reading = TierReadRequest { id: ID, log: &log, from, up_to: 21, bytes_max: 1, at_least_one: true, wake };
         match tier.read(&reading) {
             TierRead::Pending => changes.notified().await,
             outcome => return outcome,

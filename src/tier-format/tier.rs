@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::cache::{RunCache, TierRead, TierReading};
+use crate::cache::{RunCache, TierRead, TierReadRequest};
 use crate::index_reader::{IndexReader, RunQuery};
-use crate::meters::TierMeters;
+use crate::meters::TierMetrics;
 use crate::packs::Packs;
 use ottla_base::env::Env;
 use ottla_image::tier::{RemoteLog, TierIndexes};
@@ -14,7 +14,7 @@ use ottla_tier_store::Bucket;
 #[derive(Clone)]
 pub struct Tier {
     packs: Packs,
-    meters: Arc<TierMeters>,
+    meters: Arc<TierMetrics>,
     cache: Arc<RunCache>,
     indexes: Arc<IndexReader>,
 }
@@ -22,7 +22,7 @@ pub struct Tier {
 impl Tier {
     /// Creates the tier with a read cache of at most `cache_bytes`.
     pub fn new(env: &Env, packs: Packs, cache_bytes: usize) -> Tier {
-        let meters = Arc::new(TierMeters::default());
+        let meters = Arc::new(TierMetrics::default());
         let cache = Arc::new(RunCache::new(env, packs.clone(), meters.clone(), cache_bytes));
         Tier { cache, indexes: Arc::new(IndexReader::new(env, packs.clone())), packs, meters }
     }
@@ -35,23 +35,23 @@ impl Tier {
         self.packs.bucket()
     }
 
-    pub fn meters(&self) -> &TierMeters {
+    pub fn meters(&self) -> &TierMetrics {
         &self.meters
     }
 
     /// Reads from the cache, and starts fetching whatever is missing. Never waits.
-    pub fn read(&self, reading: &TierReading<'_>) -> TierRead {
+    pub fn read(&self, reading: &TierReadRequest<'_>) -> TierRead {
         self.cache.read(reading)
     }
 
     /// Like `read`, but for an offset in the log's span, whose runs are listed in `indexes`.
-    pub fn read_indexed(&self, indexes: &TierIndexes, reading: &TierReading<'_>) -> TierRead {
+    pub fn read_indexed(&self, indexes: &TierIndexes, reading: &TierReadRequest<'_>) -> TierRead {
         let query = RunQuery::at(reading.id, reading.from);
         let takes_errors = reading.bytes_max > 0;
-        match self.indexes.locate_now(indexes, &self.meters, query, &reading.wake, takes_errors) {
+        match self.indexes.try_locate(indexes, &self.meters, query, &reading.wake, takes_errors) {
             Ok(runs) => {
                 let log = &RemoteLog { runs, ..reading.log.clone() };
-                self.read(&TierReading { log, wake: reading.wake.clone(), ..*reading })
+                self.read(&TierReadRequest { log, wake: reading.wake.clone(), ..*reading })
             }
             Err(outcome) => outcome,
         }

@@ -22,8 +22,8 @@ use object_store::{ClientOptions, ObjectStore, RetryConfig, StaticCredentialProv
 use parking_lot::Mutex;
 
 use crate::connections::{StoreConnections, http_error};
-use crate::credentials::{FromKeys, GoogleInstance, KeysInFile, SharedCredentials};
-use crate::settings::{Cloud, CloudPlace, CredentialSource, WrittenKeys};
+use crate::credentials::{FileCredentials, FromKeys, GcpInstanceCredentials, SharedCredentials};
+use crate::settings::{Cloud, CloudLocation, CredentialSource, StaticCredentials};
 use crate::versions::{BucketSigner, VersionProbe};
 use ottla_base::env::Env;
 use ottla_config::{Config, LaterSettings, later_settings};
@@ -32,7 +32,7 @@ use ottla_security::web_access::WebAccess;
 /// The inputs that all three builders share.
 struct StoreParts<'a> {
     env: &'a Env,
-    place: &'a CloudPlace,
+    place: &'a CloudLocation,
     connections: StoreConnections,
 }
 
@@ -49,7 +49,7 @@ struct Md5Uploads {
 type CloudStore = (Arc<dyn ObjectStore>, Option<VersionProbe>);
 
 /// Builds the store at `place`. Sends no request.
-pub(crate) fn store(env: &Env, config: &Config, place: &CloudPlace) -> Result<CloudStore, String> {
+pub(crate) fn store(env: &Env, config: &Config, place: &CloudLocation) -> Result<CloudStore, String> {
     let settings = config.broker();
     let mut options = BTreeMap::new();
     if !settings.ottla_tier_ca_file.is_empty() {
@@ -75,7 +75,8 @@ pub(crate) fn aws_credentials(
     region: &str,
 ) -> Result<SharedCredentials<AwsCredential>, String> {
     let access = WebAccess::to("https:", &BTreeMap::new(), &Default::default(), &|path| std::fs::read(path))?;
-    let place = CloudPlace { cloud: Cloud::S3, bucket: "none".into(), prefix: String::new(), endpoint: None, source };
+    let place =
+        CloudLocation { cloud: Cloud::S3, bucket: "none".into(), prefix: String::new(), endpoint: None, source };
     let parts = StoreParts { env, place: &place, connections: StoreConnections::new(env, access) };
     let builder = AmazonS3Builder::new().with_bucket_name(&place.bucket).with_region(region).with_retry(no_retries());
     let store = parts.with_aws_source(builder.with_http_connector(parts.connections.clone()))?.build();
@@ -130,7 +131,7 @@ impl StoreParts<'_> {
             if let CredentialSource::Instance(address) = &self.place.source {
                 let env = self.env.clone();
                 let connections = self.connections.clone();
-                Arc::new(GoogleInstance { env, connections, address: address.clone(), token: Mutex::default() })
+                Arc::new(GcpInstanceCredentials { env, connections, address: address.clone(), token: Mutex::default() })
             } else {
                 let builder = builder.clone().with_http_connector(self.connections.clone());
                 self.of_keys(Box::new(move |keys| {
@@ -186,7 +187,7 @@ impl StoreParts<'_> {
                 let env = self.env.clone();
                 let cloud = self.place.cloud;
                 let path = path.clone();
-                Ok(Arc::new(KeysInFile { env, cloud, path, from_keys, last: Mutex::default() }))
+                Ok(Arc::new(FileCredentials { env, cloud, path, from_keys, last: Mutex::default() }))
             }
             _ => {
                 Err(format!("ottla.tier.credentials specifies a source that is not supported for {}", self.place.cloud))
@@ -248,12 +249,12 @@ fn fixed<C: std::fmt::Debug + Send + Sync + 'static>(credential: C) -> SharedCre
     Arc::new(StaticCredentialProvider::new(credential))
 }
 
-fn aws_credential(keys: &WrittenKeys) -> AwsCredential {
-    let WrittenKeys { id, secret, token } = keys.clone();
+fn aws_credential(keys: &StaticCredentials) -> AwsCredential {
+    let StaticCredentials { id, secret, token } = keys.clone();
     AwsCredential { key_id: id.unwrap_or_default(), secret_key: secret.unwrap_or_default(), token }
 }
 
-fn azure_credential(keys: &WrittenKeys) -> Result<AzureCredential, String> {
+fn azure_credential(keys: &StaticCredentials) -> Result<AzureCredential, String> {
     let credential = match &keys.token {
         Some(token) => split_sas(token).ok().map(AzureCredential::SASToken),
         None => {

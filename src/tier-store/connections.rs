@@ -31,7 +31,7 @@ use ottla_base::env::Env;
 use ottla_peer::web;
 use ottla_security::web_access::WebAccess;
 
-const KEPT_MAX: usize = 32;
+const POOLED_MAX: usize = 32;
 /// S3 closes a connection after 20 idle seconds, and some proxies after 5.
 const IDLE_MAX: Duration = Duration::from_secs(4);
 /// The maximum size of a response that is not an object, such as a listing page, credentials or an error.
@@ -59,7 +59,7 @@ struct StoreConnection {
 }
 
 /// A response body that returns its connection to the pool once it has been fully read.
-struct ArrivingBody {
+struct PooledResponseBody {
     body: Incoming,
     connection: Option<StoreConnection>,
     home: StoreConnections,
@@ -85,7 +85,7 @@ impl StoreConnections {
         let is_object = request.extensions().get::<ObjectBody>().is_some();
         let mut connection = self.connection_to(&origin).await.map_err(|why| format!("{origin}: {why}"))?;
         let (head, body) = connection.sender.send_request(request).await.map_err(words)?.into_parts();
-        let body = ArrivingBody { body, connection: Some(connection), home: self.clone() };
+        let body = PooledResponseBody { body, connection: Some(connection), home: self.clone() };
         if is_object && head.status.is_success() {
             return Ok(HttpResponse::from_parts(head, HttpResponseBody::new(body)));
         }
@@ -118,7 +118,7 @@ impl StoreConnections {
 
     fn keep(&self, connection: StoreConnection) {
         let mut kept = self.kept.lock();
-        if kept.len() == KEPT_MAX {
+        if kept.len() == POOLED_MAX {
             kept.remove(0);
         }
         kept.push((connection, self.env.now()));
@@ -150,7 +150,7 @@ impl Drop for StoreConnection {
     }
 }
 
-impl Body for ArrivingBody {
+impl Body for PooledResponseBody {
     type Data = Bytes;
     type Error = HttpError;
 

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::connections::StoreConnections;
-use crate::settings::{Cloud, WrittenKeys};
+use crate::settings::{Cloud, StaticCredentials};
 use ottla_base::env::Env;
 
 /// Google hands out a new token five minutes before the old one expires.
@@ -24,21 +24,21 @@ const TOKEN_SECONDS_MAX: u64 = 3600;
 
 pub(crate) type SharedCredentials<C> = Arc<dyn CredentialProvider<Credential = C>>;
 /// Builds a credential provider from keys. Its error never contains a key.
-pub(crate) type FromKeys<C> = Box<dyn Fn(&WrittenKeys) -> Result<SharedCredentials<C>, String> + Send + Sync>;
+pub(crate) type FromKeys<C> = Box<dyn Fn(&StaticCredentials) -> Result<SharedCredentials<C>, String> + Send + Sync>;
 
 /// Keys in a file that another program renews before they expire.
-pub(crate) struct KeysInFile<C> {
+pub(crate) struct FileCredentials<C> {
     pub env: Env,
     pub cloud: Cloud,
     pub path: PathBuf,
     pub from_keys: FromKeys<C>,
     /// The provider for the last keys read, including the token that they were exchanged for. It is reused until the
     /// keys change.
-    pub last: Mutex<Option<(WrittenKeys, SharedCredentials<C>)>>,
+    pub last: Mutex<Option<(StaticCredentials, SharedCredentials<C>)>>,
 }
 
 /// The service account of a Google Cloud instance or pod.
-pub(crate) struct GoogleInstance {
+pub(crate) struct GcpInstanceCredentials {
     pub env: Env,
     pub connections: StoreConnections,
     pub address: String,
@@ -46,11 +46,12 @@ pub(crate) struct GoogleInstance {
     pub token: Mutex<Option<(Arc<GcpCredential>, Instant)>>,
 }
 
-impl<C> KeysInFile<C> {
+impl<C> FileCredentials<C> {
     async fn current(&self) -> Result<SharedCredentials<C>, String> {
         let path = self.path.clone();
         let text = self.env.blocking(move || std::fs::read_to_string(path)).await.map_err(|why| why.to_string())?;
-        let keys = WrittenKeys::in_file(self.cloud, &text).map_err(|what| format!("the file must contain {what}"))?;
+        let keys =
+            StaticCredentials::parse_file(self.cloud, &text).map_err(|what| format!("the file must contain {what}"))?;
         let mut last = self.last.lock();
         if let Some((_, credentials)) = last.as_ref().filter(|(known, _)| *known == keys) {
             return Ok(Arc::clone(credentials));
@@ -62,7 +63,7 @@ impl<C> KeysInFile<C> {
 }
 
 #[async_trait]
-impl<C> CredentialProvider for KeysInFile<C> {
+impl<C> CredentialProvider for FileCredentials<C> {
     type Credential = C;
 
     async fn get_credential(&self) -> object_store::Result<Arc<C>> {
@@ -71,7 +72,7 @@ impl<C> CredentialProvider for KeysInFile<C> {
     }
 }
 
-impl GoogleInstance {
+impl GcpInstanceCredentials {
     async fn request_token(&self) -> Result<(Arc<GcpCredential>, Instant), String> {
         let url = format!("{}/computeMetadata/v1/instance/service-accounts/default/token", self.address);
         let request = Request::get(url).header("Metadata-Flavor", "Google").body(HttpRequestBody::empty());
@@ -88,7 +89,7 @@ impl GoogleInstance {
 }
 
 #[async_trait]
-impl CredentialProvider for GoogleInstance {
+impl CredentialProvider for GcpInstanceCredentials {
     type Credential = GcpCredential;
 
     async fn get_credential(&self) -> object_store::Result<Arc<GcpCredential>> {
@@ -103,13 +104,13 @@ impl CredentialProvider for GoogleInstance {
     }
 }
 
-impl<C> fmt::Debug for KeysInFile<C> {
+impl<C> fmt::Debug for FileCredentials<C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "KeysInFile({})", self.path.display())
     }
 }
 
-impl fmt::Debug for GoogleInstance {
+impl fmt::Debug for GcpInstanceCredentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "GoogleInstance({})", self.address)
     }

@@ -18,7 +18,9 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use tokio::sync::Semaphore;
 
-use crate::shelf::{BucketError, ObjectVisitor, Shelf, StoredObject, failed, part_of, time_for, within};
+use crate::shelf::{
+    BucketBackend, BucketError, ObjectVisitor, StoredObject, failed, part_of, transfer_timeout, within,
+};
 use ottla_base::env::Env;
 
 const THREADS_MAX: usize = 16;
@@ -31,15 +33,15 @@ const PARTIAL: &str = ".partial";
 /// After this time, the writer of a partial file is assumed to have died.
 const PARTIAL_SECONDS_MAX: i64 = 3600;
 
-pub(crate) struct FolderShelf {
+pub(crate) struct DirectoryBackend {
     env: Env,
     root: Arc<Path>,
     threads: Arc<Semaphore>,
 }
 
-impl FolderShelf {
-    pub fn new(env: &Env, root: PathBuf) -> FolderShelf {
-        FolderShelf { env: env.clone(), root: root.into(), threads: Arc::new(Semaphore::new(THREADS_MAX)) }
+impl DirectoryBackend {
+    pub fn new(env: &Env, root: PathBuf) -> DirectoryBackend {
+        DirectoryBackend { env: env.clone(), root: root.into(), threads: Arc::new(Semaphore::new(THREADS_MAX)) }
     }
 
     /// Runs `work` on the root directory. Its result is used only if the root existed both before and after.
@@ -60,19 +62,19 @@ impl FolderShelf {
 }
 
 #[async_trait]
-impl Shelf for FolderShelf {
+impl BucketBackend for DirectoryBackend {
     async fn write(&self, path: &str, parts: Vec<Bytes>, must_be_new: bool) -> Result<(), BucketError> {
         let partial = format!("{PARTIAL}/{}{:016x}", partial_prefix(path), self.env.random_u64());
         let path = path.to_owned();
         self.run(move |root| {
-            make_folders(root, &partial).and_then(|()| make_folders(root, &path)).map_err(failed)?;
+            create_directories(root, &partial).and_then(|()| create_directories(root, &path)).map_err(failed)?;
             let partial = root.join(partial);
             let file = root.join(path);
             let name = || if must_be_new { fs::hard_link(&partial, &file) } else { fs::rename(&partial, &file) };
             let named = write_synced(&partial, &parts).and_then(|()| name());
             // If this fails, a later deletion removes the leftover file.
             let _ = fs::remove_file(&partial);
-            match named.and_then(|()| sync_folder_of(&file)) {
+            match named.and_then(|()| sync_parent_dir(&file)) {
                 Err(error) if must_be_new && error.kind() == ErrorKind::AlreadyExists => Err(BucketError::Exists),
                 other => other.map_err(failed),
             }
@@ -83,17 +85,17 @@ impl Shelf for FolderShelf {
     async fn read(&self, path: &str, range: Option<Range<u64>>) -> Result<Bytes, BucketError> {
         let path = path.to_owned();
         let open = self.run(move |root| {
-            let file = if_there(File::open(root.join(path))).map_err(failed)?.ok_or(BucketError::NotFound)?;
+            let file = ignore_not_found(File::open(root.join(path))).map_err(failed)?.ok_or(BucketError::NotFound)?;
             Ok((part_of(file.metadata().map_err(failed)?.len(), range)?, file))
         });
-        let (range, file) = within(&self.env, time_for(0), open).await?;
+        let (range, file) = within(&self.env, transfer_timeout(0), open).await?;
         let length = range.end - range.start;
         let read = self.run(move |_| {
             let mut bytes = vec![0; length as usize];
             file.read_exact_at(&mut bytes, range.start).map_err(failed)?;
             Ok(bytes.into())
         });
-        within(&self.env, time_for(length), read).await
+        within(&self.env, transfer_timeout(length), read).await
     }
 
     async fn delete(&self, path: &str) -> Result<(), BucketError> {
@@ -152,13 +154,13 @@ fn partial_prefix(path: &str) -> String {
 }
 
 /// Creates the directories between `root` and the file `path` one at a time, so that the root itself is never created.
-fn make_folders(root: &Path, path: &str) -> io::Result<()> {
+fn create_directories(root: &Path, path: &str) -> io::Result<()> {
     for (end, _) in path.match_indices('/') {
         let folder = root.join(&path[..end]);
         match fs::DirBuilder::new().mode(FOLDER_MODE).create(&folder) {
             Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error),
             // Sync even if the directory already existed: the process that created it may not have got this far.
-            _ => sync_folder_of(&folder)?,
+            _ => sync_parent_dir(&folder)?,
         }
     }
     Ok(())
@@ -171,10 +173,10 @@ fn write_synced(path: &Path, parts: &[Bytes]) -> io::Result<()> {
 }
 
 fn remove(file: &Path) -> io::Result<()> {
-    if_there(fs::remove_file(file))?.map_or(Ok(()), |()| sync_folder_of(file))
+    ignore_not_found(fs::remove_file(file))?.map_or(Ok(()), |()| sync_parent_dir(file))
 }
 
-fn sync_folder_of(file: &Path) -> io::Result<()> {
+fn sync_parent_dir(file: &Path) -> io::Result<()> {
     File::open(file.parent().unwrap_or(file))?.sync_all()
 }
 
@@ -182,17 +184,17 @@ fn sync_folder_of(file: &Path) -> io::Result<()> {
 /// empty.
 fn entries(folder: &Path) -> io::Result<Vec<(String, fs::Metadata)>> {
     let mut found = Vec::new();
-    for entry in if_there(fs::read_dir(folder))?.into_iter().flatten() {
+    for entry in ignore_not_found(fs::read_dir(folder))?.into_iter().flatten() {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
         if !name.starts_with('.') {
-            found.extend(if_there(entry.metadata())?.map(|metadata| (name, metadata)));
+            found.extend(ignore_not_found(entry.metadata())?.map(|metadata| (name, metadata)));
         }
     }
     Ok(found)
 }
 
-fn if_there<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
+fn ignore_not_found<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
     match outcome {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         other => other.map(Some),

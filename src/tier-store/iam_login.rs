@@ -10,10 +10,10 @@ use object_store::aws::AwsCredential;
 
 use crate::clouds::aws_credentials;
 use crate::credentials::SharedCredentials;
-use crate::settings::{Cloud, CredentialSource, SourceSettings, WrittenKeys};
+use crate::settings::{Cloud, CredentialSource, SourceSettings, StaticCredentials};
 use ottla_base::env::{BoxFuture, Env};
-use ottla_peer::{Connector, LoginSigner, with_signer};
-use ottla_security::aws_iam::{AwsKeys, IamMechanism, check_login_options, is_of_msk, region_of};
+use ottla_peer::{Connector, SaslMessageSigner, with_signer};
+use ottla_security::aws_iam::{AwsKeys, IamMechanism, check_login_options, is_msk_host, region_of};
 
 const PREFIX: &str = "sasl.aws";
 const KEYS: [&str; 7] = [
@@ -56,7 +56,8 @@ pub fn with_iam_login(
         ["access.key.id", "secret.access.key", "session.token"].map(|key| text(key).map(str::to_owned));
     let name = text("credentials").unwrap_or(if id.is_some() || secret.is_some() { "keys" } else { "environment" });
     let [file, endpoint] = ["credentials.file", "credentials.endpoint"].map(|key| text(key).unwrap_or_default());
-    let written = SourceSettings { prefix: PREFIX, name, keys: WrittenKeys { id, secret, token }, file, endpoint };
+    let written =
+        SourceSettings { prefix: PREFIX, name, keys: StaticCredentials { id, secret, token }, file, endpoint };
     let source = CredentialSource::named(written, Cloud::S3, variable)?;
     let regions =
         [text("region").map(str::to_owned), variable("AWS_REGION").or_else(|| variable("AWS_DEFAULT_REGION"))];
@@ -71,7 +72,7 @@ pub fn with_iam_login(
     Ok(with_signer(connector, Arc::new(IamSigner { env, mechanism, credentials, regions, is_only_for_msk })))
 }
 
-impl LoginSigner for IamSigner {
+impl SaslMessageSigner for IamSigner {
     fn mechanism(&self) -> &'static str {
         self.mechanism.name()
     }
@@ -79,7 +80,7 @@ impl LoginSigner for IamSigner {
     fn message<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Result<Vec<u8>, String>> {
         Box::pin(async move {
             if self.is_only_for_msk
-                && !is_of_msk(host)
+                && !is_msk_host(host)
                 && !host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback())
             {
                 return Err(format!(

@@ -37,25 +37,25 @@ use std::time::Duration;
 use bytes::Bytes;
 use object_store::ObjectStore;
 
-use folder::FolderShelf;
-use objects::ObjectShelf;
+use folder::DirectoryBackend;
+use objects::ObjectStoreBackend;
 use ottla_base::env::Env;
 use ottla_config::Config;
-use settings::BucketPlace;
-use shelf::{Shelf, TIMEOUT, failed, is_path, time_for, within};
+use settings::BucketLocation;
+use shelf::{BucketBackend, TIMEOUT, failed, is_path, transfer_timeout, within};
 
 pub use iam_login::with_iam_login;
 pub use object_store;
 pub use shelf::{BucketError, StoredObject};
 
 /// The timeout for listing the clusters in a bucket.
-const FOLDERS_TIMEOUT: Duration = Duration::from_secs(300);
+const DIRECTORIES_TIMEOUT: Duration = Duration::from_secs(300);
 /// The maximum number of attempts for one request. The pause between attempts triples each time, and random jitter
 /// makes it up to twice as long.
 const ATTEMPTS_MAX: u32 = 4;
-const FIRST_PAUSE_MS: u64 = 40;
+const INITIAL_BACKOFF_MS: u64 = 40;
 /// The maximum number of attempts for one request in a long scan. The pauses add up to at least 43 seconds.
-const PATIENT_ATTEMPTS_MAX: u32 = 8;
+const SCAN_ATTEMPTS_MAX: u32 = 8;
 /// The longest listing that is held in memory: 600 TB in packs of 64 MiB.
 const LISTED_MAX: usize = 10_000_000;
 
@@ -66,12 +66,12 @@ pub struct Bucket {
     /// Empty, or ends with `/`.
     prefix: Arc<str>,
     is_read_only: bool,
-    is_patient: bool,
+    is_long_scan: bool,
 }
 
 /// Request counts since the bucket was opened. All pages of a listing count as one request.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub struct BucketRequests {
+pub struct BucketRequestCounts {
     pub put: u64,
     pub get: u64,
     pub delete: u64,
@@ -83,7 +83,7 @@ pub struct BucketRequests {
 /// What the clones of a bucket share.
 struct SharedBucket {
     env: Env,
-    shelf: Box<dyn Shelf>,
+    shelf: Box<dyn BucketBackend>,
     place: String,
     put: AtomicU64,
     get: AtomicU64,
@@ -96,15 +96,15 @@ impl Bucket {
     /// Opens the bucket that the settings name. Returns `None` without `ottla.tier.url`. Sends no request. An error
     /// names the invalid setting.
     pub fn open(env: &Env, config: &Config) -> Result<Option<Bucket>, String> {
-        let Some(place) = BucketPlace::of(config)? else { return Ok(None) };
+        let Some(place) = BucketLocation::of(config)? else { return Ok(None) };
         Ok(Some(match place {
-            BucketPlace::Folder(root) => {
+            BucketLocation::Folder(root) => {
                 let place = format!("file://{}", root.display());
-                Bucket::of(env, Box::new(FolderShelf::new(env, root)), &place)
+                Bucket::of(env, Box::new(DirectoryBackend::new(env, root)), &place)
             }
-            BucketPlace::Cloud(cloud) => {
+            BucketLocation::Cloud(cloud) => {
                 let (store, versions) = clouds::store(env, config, &cloud)?;
-                let shelf = ObjectShelf { env: env.clone(), store, versions };
+                let shelf = ObjectStoreBackend { env: env.clone(), store, versions };
                 Bucket::of(env, Box::new(shelf), &cloud.to_string()).below(&cloud.prefix)
             }
         }))
@@ -112,7 +112,7 @@ impl Bucket {
 
     /// A bucket backed by any store, for tests and the simulation. Messages refer to it as `place`.
     pub fn on(env: &Env, store: Arc<dyn ObjectStore>, place: &str) -> Bucket {
-        Bucket::of(env, Box::new(ObjectShelf { env: env.clone(), store, versions: None }), place)
+        Bucket::of(env, Box::new(ObjectStoreBackend { env: env.clone(), store, versions: None }), place)
     }
 
     /// A handle to a directory in this bucket.
@@ -130,7 +130,7 @@ impl Bucket {
     /// A handle to the same bucket for a long scan, whose progress one failed request would discard. It retries
     /// requests for longer, and also retries reads after a timeout.
     pub fn patient(&self) -> Bucket {
-        Bucket { is_patient: true, ..self.clone() }
+        Bucket { is_long_scan: true, ..self.clone() }
     }
 
     /// Writes an object in one request, with a checksum. Readers see all of it or nothing.
@@ -160,9 +160,9 @@ impl Bucket {
 
     /// Deletes an object, if it is there.
     pub async fn delete(&self, name: &str) -> Result<(), BucketError> {
-        let path = self.path_to_change(name)?;
-        let request = self.retried(&self.shared.delete, || self.shared.shelf.delete(&path));
-        self.explained("delete", &path, within(&self.shared.env, TIMEOUT, request).await)
+        let path = self.writable_path(name)?;
+        let request = self.with_retries(&self.shared.delete, || self.shared.shelf.delete(&path));
+        self.describe_error("delete", &path, within(&self.shared.env, TIMEOUT, request).await)
     }
 
     /// Every object below `folder`, sorted by name. The empty name lists everything.
@@ -179,7 +179,7 @@ impl Bucket {
     /// Calls `visit` for every object below `folder`, in any order. After a failed page, the listing resumes where it
     /// stopped.
     pub async fn visit(&self, folder: &str, visit: &mut (dyn FnMut(StoredObject) + Send)) -> Result<(), BucketError> {
-        let path = self.below(folder).own_path()?;
+        let path = self.below(folder).root_path()?;
         let mut last = None::<String>;
         let mut failures = 0;
         loop {
@@ -192,57 +192,59 @@ impl Bucket {
             let outcome = self.shared.shelf.list(&path, after.as_deref(), &mut note).await;
             failures = if last == after { failures + 1 } else { 1 };
             // A page that times out in the middle of a long listing is worth retrying.
-            if !self.pause_for_retry(&outcome, failures, last.is_some()).await {
-                return self.explained("list", &path, outcome);
+            if !self.back_off(&outcome, failures, last.is_some()).await {
+                return self.describe_error("list", &path, outcome);
             }
         }
     }
 
     /// The immediate subdirectories of this directory, sorted.
     pub async fn folders(&self) -> Result<Vec<String>, BucketError> {
-        let path = self.own_path()?;
-        let request = self.retried(&self.shared.list, || self.shared.shelf.folders(&path));
-        let mut folders = self.explained("list", &path, within(&self.shared.env, FOLDERS_TIMEOUT, request).await)?;
+        let path = self.root_path()?;
+        let request = self.with_retries(&self.shared.list, || self.shared.shelf.folders(&path));
+        let mut folders =
+            self.describe_error("list", &path, within(&self.shared.env, DIRECTORIES_TIMEOUT, request).await)?;
         folders.sort();
         Ok(folders)
     }
 
     /// True if there may be old versions of the objects in this directory. Fails if the store does not report this.
     pub async fn keeps_versions(&self) -> Result<bool, BucketError> {
-        let request = self.retried(&self.shared.list, || self.shared.shelf.keeps_versions(&self.prefix));
-        let outcome = within(&self.shared.env, FOLDERS_TIMEOUT, request).await;
-        self.explained("check the versioning of", &self.own_path()?, outcome)
+        let request = self.with_retries(&self.shared.list, || self.shared.shelf.keeps_versions(&self.prefix));
+        let outcome = within(&self.shared.env, DIRECTORIES_TIMEOUT, request).await;
+        self.describe_error("check the versioning of", &self.root_path()?, outcome)
     }
 
     /// The request counts of this bucket and of all handles derived from it.
-    pub fn requests(&self) -> BucketRequests {
+    pub fn requests(&self) -> BucketRequestCounts {
         let SharedBucket { put, get, delete, list, failed, .. } = &*self.shared;
         let [put, get, delete, list, failed] = [put, get, delete, list, failed].map(|one| one.load(Ordering::Relaxed));
-        BucketRequests { put, get, delete, list, failed }
+        BucketRequestCounts { put, get, delete, list, failed }
     }
 
-    fn of(env: &Env, shelf: Box<dyn Shelf>, place: &str) -> Bucket {
+    fn of(env: &Env, shelf: Box<dyn BucketBackend>, place: &str) -> Bucket {
         let env = env.clone();
         let place = place.trim_end_matches('/').to_owned();
         let [put, get, delete, list, failed] = Default::default();
         let shared = Arc::new(SharedBucket { env, shelf, place, put, get, delete, list, failed });
-        Bucket { shared, prefix: "".into(), is_read_only: false, is_patient: false }
+        Bucket { shared, prefix: "".into(), is_read_only: false, is_long_scan: false }
     }
 
     async fn write(&self, name: &str, parts: Vec<Bytes>, must_be_new: bool) -> Result<(), BucketError> {
-        let path = self.path_to_change(name)?;
-        let time = time_for(parts.iter().map(|part| part.len() as u64).sum());
-        let request = self.retried(&self.shared.put, || self.shared.shelf.write(&path, parts.clone(), must_be_new));
-        self.explained("write", &path, within(&self.shared.env, time, request).await)
+        let path = self.writable_path(name)?;
+        let time = transfer_timeout(parts.iter().map(|part| part.len() as u64).sum());
+        let request =
+            self.with_retries(&self.shared.put, || self.shared.shelf.write(&path, parts.clone(), must_be_new));
+        self.describe_error("write", &path, within(&self.shared.env, time, request).await)
     }
 
     async fn read(&self, path: &str, range: Option<Range<u64>>) -> Result<Bytes, BucketError> {
-        let outcome = self.retried(&self.shared.get, || self.shared.shelf.read(path, range.clone())).await;
-        self.explained("read", path, outcome)
+        let outcome = self.with_retries(&self.shared.get, || self.shared.shelf.read(path, range.clone())).await;
+        self.describe_error("read", path, outcome)
     }
 
     /// Repeats a request until it succeeds or is not worth retrying, and counts each attempt.
-    async fn retried<T, F>(&self, count: &AtomicU64, attempt: impl Fn() -> F) -> Result<T, BucketError>
+    async fn with_retries<T, F>(&self, count: &AtomicU64, attempt: impl Fn() -> F) -> Result<T, BucketError>
     where
         F: Future<Output = Result<T, BucketError>>,
     {
@@ -252,30 +254,30 @@ impl Bucket {
             let outcome = attempt().await;
             failures += 1;
             let failure = outcome.as_ref().map(drop).map_err(Clone::clone);
-            if !self.pause_for_retry(&failure, failures, false).await {
+            if !self.back_off(&failure, failures, false).await {
                 return outcome;
             }
         }
     }
 
     /// Returns true, after a pause, if a request that has failed `failures` times in a row should be retried.
-    async fn pause_for_retry(&self, outcome: &Result<(), BucketError>, failures: u32, repeats_timeouts: bool) -> bool {
+    async fn back_off(&self, outcome: &Result<(), BucketError>, failures: u32, repeats_timeouts: bool) -> bool {
         let is_transient = match outcome {
             Err(BucketError::Transient(_)) => true,
-            Err(BucketError::TimedOut(_)) => repeats_timeouts || self.is_patient,
+            Err(BucketError::TimedOut(_)) => repeats_timeouts || self.is_long_scan,
             _ => false,
         };
-        if !is_transient || failures >= if self.is_patient { PATIENT_ATTEMPTS_MAX } else { ATTEMPTS_MAX } {
+        if !is_transient || failures >= if self.is_long_scan { SCAN_ATTEMPTS_MAX } else { ATTEMPTS_MAX } {
             return false;
         }
         self.shared.failed.fetch_add(1, Ordering::Relaxed);
-        let pause_ms = FIRST_PAUSE_MS * 3u64.pow(failures - 1);
+        let pause_ms = INITIAL_BACKOFF_MS * 3u64.pow(failures - 1);
         self.shared.env.sleep(Duration::from_millis(pause_ms + self.shared.env.random_below(pause_ms))).await;
         true
     }
 
     /// Counts a failure, and adds the attempted operation to its message.
-    fn explained<T>(&self, verb: &str, path: &str, outcome: Result<T, BucketError>) -> Result<T, BucketError> {
+    fn describe_error<T>(&self, verb: &str, path: &str, outcome: Result<T, BucketError>) -> Result<T, BucketError> {
         outcome.map_err(|error| {
             if matches!(error, BucketError::NotFound | BucketError::Exists) {
                 return error;
@@ -285,7 +287,7 @@ impl Bucket {
         })
     }
 
-    fn path_to_change(&self, name: &str) -> Result<String, BucketError> {
+    fn writable_path(&self, name: &str) -> Result<String, BucketError> {
         if self.is_read_only {
             Err(failed(format!("cannot write or delete objects because {self} is opened read-only")))
         } else {
@@ -297,7 +299,7 @@ impl Bucket {
         checked(format!("{}{name}", self.prefix))
     }
 
-    fn own_path(&self) -> Result<String, BucketError> {
+    fn root_path(&self) -> Result<String, BucketError> {
         self.prefix.strip_suffix('/').map_or(Ok(String::new()), |path| checked(path.to_owned()))
     }
 }

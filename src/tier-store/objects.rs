@@ -11,7 +11,9 @@ use object_store::path::Path;
 use object_store::{Error, GetOptions, ObjectStore, ObjectStoreExt, PutMode, PutPayload};
 
 use crate::connections::ObjectBody;
-use crate::shelf::{BucketError, ObjectVisitor, Shelf, StoredObject, failed, part_of, time_for, within};
+use crate::shelf::{
+    BucketBackend, BucketError, ObjectVisitor, StoredObject, failed, part_of, transfer_timeout, within,
+};
 use crate::versions::VersionProbe;
 use ottla_base::env::Env;
 
@@ -26,7 +28,7 @@ const NO_BUCKET: [&str; 3] = ["NoSuchBucket", "ContainerNotFound", "bucket does 
 /// The texts which mean that only the object is missing. Any other 404 may come from a gateway in front of the store.
 const NO_OBJECT: [&str; 2] = ["NoSuchKey", "BlobNotFound"];
 
-pub(crate) struct ObjectShelf {
+pub(crate) struct ObjectStoreBackend {
     pub env: Env,
     pub store: Arc<dyn ObjectStore>,
     /// `None` if the store cannot be queried for old versions.
@@ -34,7 +36,7 @@ pub(crate) struct ObjectShelf {
 }
 
 #[async_trait]
-impl Shelf for ObjectShelf {
+impl BucketBackend for ObjectStoreBackend {
     async fn write(&self, path: &str, parts: Vec<Bytes>, must_be_new: bool) -> Result<(), BucketError> {
         let store = Arc::clone(&self.store);
         let path = Path::parse(path).map_err(failed)?;
@@ -44,9 +46,9 @@ impl Shelf for ObjectShelf {
         match self.env.aside(async move { store.put_opts(&path, payload, mode.into()).await }).await {
             Ok(_) => Ok(()),
             // S3 gives this 409 to one of two racing writers, though the other may fail, too.
-            Err(error) if error.to_string().contains("ConditionalRequestConflict") => Err(explained(&error)),
+            Err(error) if error.to_string().contains("ConditionalRequestConflict") => Err(describe_error(&error)),
             Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) if must_be_new => Err(BucketError::Exists),
-            Err(error) => Err(explained(&error)),
+            Err(error) => Err(describe_error(&error)),
         }
     }
 
@@ -55,14 +57,14 @@ impl Shelf for ObjectShelf {
         let mut options = GetOptions { range: range.clone().map(Into::into), ..GetOptions::default() };
         options.extensions.insert(ObjectBody);
         let head = async { self.store.get_opts(&path, options).await.map_err(|error| missing_or_failed(&error)) };
-        let response = within(&self.env, time_for(0), head).await?;
+        let response = within(&self.env, transfer_timeout(0), head).await?;
         let range = part_of(response.meta.size, range)?;
         let length = (range.end - range.start) as usize;
         let body = async {
             let mut pieces = response.into_stream();
             let mut bytes = BytesMut::with_capacity(length.min(RESERVED_BYTES_MAX));
             while bytes.len() <= length
-                && let Some(piece) = pieces.try_next().await.map_err(|error| explained(&error))?
+                && let Some(piece) = pieces.try_next().await.map_err(|error| describe_error(&error))?
             {
                 bytes.extend_from_slice(&piece);
             }
@@ -71,7 +73,7 @@ impl Shelf for ObjectShelf {
                 sent => Err(BucketError::Transient(format!("the response has {sent} bytes, expected {length}"))),
             }
         };
-        within(&self.env, time_for(length as u64), body).await
+        within(&self.env, transfer_timeout(length as u64), body).await
     }
 
     async fn delete(&self, path: &str) -> Result<(), BucketError> {
@@ -89,9 +91,9 @@ impl Shelf for ObjectShelf {
             None => self.store.list(Some(&prefix)),
         };
         while let Some(object) =
-            within(&self.env, PAGE_TIMEOUT, listing.try_next().map_err(|it| explained(&it))).await?
+            within(&self.env, PAGE_TIMEOUT, listing.try_next().map_err(|it| describe_error(&it))).await?
         {
-            name_in(folder, &object.location)
+            relative_name(folder, &object.location)
                 .into_iter()
                 .for_each(|name| visit(StoredObject { name, bytes: object.size }));
         }
@@ -105,14 +107,14 @@ impl Shelf for ObjectShelf {
 
     async fn folders(&self, folder: &str) -> Result<Vec<String>, BucketError> {
         let prefix = Path::parse(folder).map_err(failed)?;
-        let listing = self.store.list_with_delimiter(Some(&prefix)).await.map_err(|error| explained(&error))?;
-        Ok(listing.common_prefixes.iter().filter_map(|path| name_in(folder, path)).collect())
+        let listing = self.store.list_with_delimiter(Some(&prefix)).await.map_err(|error| describe_error(&error))?;
+        Ok(listing.common_prefixes.iter().filter_map(|path| relative_name(folder, path)).collect())
     }
 }
 
 /// The name of `path` relative to `folder`. `None` for the empty object that web consoles create to represent a
 /// directory.
-fn name_in(folder: &str, path: &Path) -> Option<String> {
+fn relative_name(folder: &str, path: &Path) -> Option<String> {
     let rest = path.as_ref().strip_prefix(folder)?;
     Some(if folder.is_empty() { rest } else { rest.strip_prefix('/')? }.to_owned())
 }
@@ -121,12 +123,12 @@ fn name_in(folder: &str, path: &Path) -> Option<String> {
 /// report a missing object without an HTTP response.
 fn missing_or_failed(error: &Error) -> BucketError {
     let said = cause_of(error);
-    let is_from_store = status_in(&said).is_none() || NO_OBJECT.iter().any(|code| said.contains(code));
-    let is_missing = matches!(error, Error::NotFound { .. }) && is_from_store && !has_no_bucket(&said);
-    if is_missing { BucketError::NotFound } else { explained(error) }
+    let is_from_store = parse_status(&said).is_none() || NO_OBJECT.iter().any(|code| said.contains(code));
+    let is_missing = matches!(error, Error::NotFound { .. }) && is_from_store && !is_bucket_missing(&said);
+    if is_missing { BucketError::NotFound } else { describe_error(error) }
 }
 
-fn has_no_bucket(said: &str) -> bool {
+fn is_bucket_missing(said: &str) -> bool {
     NO_BUCKET.iter().any(|words| said.contains(words))
 }
 
@@ -140,11 +142,11 @@ fn cause_of(error: &Error) -> String {
 }
 
 /// Converts an error into a message with its cause and a suggested fix.
-fn explained(error: &Error) -> BucketError {
+fn describe_error(error: &Error) -> BucketError {
     let said = cause_of(error);
     let has = |words: &[&str]| words.iter().any(|word| said.contains(word));
     let advice = match () {
-        () if has_no_bucket(&said) => "; create the bucket, or correct ottla.tier.url",
+        () if is_bucket_missing(&said) => "; create the bucket, or correct ottla.tier.url",
         () if has(&["RequestTimeTooSkewed"]) => "; synchronize this machine's clock",
         () if has(&["AuthorizationHeaderMalformed", "redirect"]) => "; check ottla.tier.region",
         () if has(&["certificate"]) => "; check ottla.tier.ca.file",
@@ -159,14 +161,14 @@ fn explained(error: &Error) -> BucketError {
 
 /// Among 4xx statuses, only a timeout, a conflict, throttling and a gateway's 404 are transient.
 fn is_transient(said: &str) -> bool {
-    match status_in(said) {
+    match parse_status(said) {
         None | Some(408 | 409 | 429 | 500..) => true,
-        Some(404) => !has_no_bucket(said),
+        Some(404) => !is_bucket_missing(said),
         Some(_) => said.contains("RequestTimeout"),
     }
 }
 
 /// `object_store` exposes the status and the store's error code only as text.
-fn status_in(said: &str) -> Option<u16> {
+fn parse_status(said: &str) -> Option<u16> {
     said.split(STATUS).skip(1).find_map(|rest| rest.strip_prefix(' ')?.get(..3)?.parse().ok())
 }

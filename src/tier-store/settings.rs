@@ -16,9 +16,9 @@ use ottla_config::Config;
 const METADATA_ADDRESS: &str = "http://169.254.169.254";
 const URL_FORMS: &str = "s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///DIRECTORY";
 
-pub(crate) enum BucketPlace {
+pub(crate) enum BucketLocation {
     Folder(PathBuf),
-    Cloud(Box<CloudPlace>),
+    Cloud(Box<CloudLocation>),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub(crate) enum Cloud {
     Azure,
 }
 
-pub(crate) struct CloudPlace {
+pub(crate) struct CloudLocation {
     pub cloud: Cloud,
     pub bucket: String,
     pub prefix: String,
@@ -38,7 +38,7 @@ pub(crate) struct CloudPlace {
 
 /// Keys as configured. The settings table describes what each store expects for `secret` and `token`.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub(crate) struct WrittenKeys {
+pub(crate) struct StaticCredentials {
     pub id: Option<String>,
     pub secret: Option<String>,
     pub token: Option<String>,
@@ -48,14 +48,14 @@ pub(crate) struct WrittenKeys {
 pub(crate) struct SourceSettings<'a> {
     pub prefix: &'static str,
     pub name: &'a str,
-    pub keys: WrittenKeys,
+    pub keys: StaticCredentials,
     pub file: &'a str,
     pub endpoint: &'a str,
 }
 
 #[derive(PartialEq, Eq)]
 pub(crate) enum CredentialSource {
-    Keys(WrittenKeys),
+    Keys(StaticCredentials),
     /// Read for every request.
     File(PathBuf),
     /// A token in a file, which is exchanged for the credentials of an AWS role, or of an Azure client in its tenant.
@@ -76,8 +76,8 @@ pub(crate) enum CredentialSource {
     Instance(String),
 }
 
-impl BucketPlace {
-    pub fn of(config: &Config) -> Result<Option<BucketPlace>, String> {
+impl BucketLocation {
+    pub fn of(config: &Config) -> Result<Option<BucketLocation>, String> {
         let settings = config.broker();
         if settings.ottla_tier_url.is_empty() {
             return Ok(None);
@@ -90,7 +90,7 @@ impl BucketPlace {
             return Err("ottla.tier.sse and ottla.tier.sse.kms.key.id require an s3:// URL in ottla.tier.url".into());
         }
         let cloud = match scheme {
-            "file" if rest.starts_with('/') => return Ok(Some(BucketPlace::Folder(rest.into()))),
+            "file" if rest.starts_with('/') => return Ok(Some(BucketLocation::Folder(rest.into()))),
             "s3" => Cloud::S3,
             "gs" => Cloud::Google,
             "az" => Cloud::Azure,
@@ -110,7 +110,7 @@ impl BucketPlace {
         let bucket = bucket.into();
         let prefix = prefix.into();
         let source = CredentialSource::of(config, cloud)?;
-        Ok(Some(BucketPlace::Cloud(Box::new(CloudPlace { cloud, bucket, prefix, endpoint, source }))))
+        Ok(Some(BucketLocation::Cloud(Box::new(CloudLocation { cloud, bucket, prefix, endpoint, source }))))
     }
 }
 
@@ -122,7 +122,7 @@ impl CredentialSource {
         let written = SourceSettings {
             prefix: "ottla.tier",
             name: settings.ottla_tier_credentials.as_deref().unwrap_or_default(),
-            keys: WrittenKeys { id: filled(&settings.ottla_tier_access_key_id), secret, token },
+            keys: StaticCredentials { id: filled(&settings.ottla_tier_access_key_id), secret, token },
             file: &settings.ottla_tier_credentials_file,
             endpoint: &settings.ottla_tier_credentials_endpoint,
         };
@@ -148,7 +148,7 @@ impl CredentialSource {
             }
             ("environment", Cloud::Google) => CredentialSource::File(needed("GOOGLE_APPLICATION_CREDENTIALS")?.into()),
             ("environment", _) => {
-                CredentialSource::Keys(WrittenKeys::named(cloud, optional).map_err(|what| lacks(&what))?)
+                CredentialSource::Keys(StaticCredentials::named(cloud, optional).map_err(|what| lacks(&what))?)
             }
             ("file", _) => {
                 CredentialSource::File(filled(file).ok_or_else(|| lacks(&format!("{prefix}.credentials.file")))?.into())
@@ -186,12 +186,12 @@ impl CredentialSource {
     }
 }
 
-impl WrittenKeys {
+impl StaticCredentials {
     /// Parses the keys in a file: either a Google service account key, or `NAME=value` lines that use the environment
     /// variable names. Only lines outside a section or in `[default]` are used. The error names what is missing.
-    pub fn in_file(cloud: Cloud, text: &str) -> Result<WrittenKeys, String> {
+    pub fn parse_file(cloud: Cloud, text: &str) -> Result<StaticCredentials, String> {
         if cloud == Cloud::Google {
-            return Ok(WrittenKeys { secret: Some(text.to_owned()), ..WrittenKeys::default() });
+            return Ok(StaticCredentials { secret: Some(text.to_owned()), ..StaticCredentials::default() });
         }
         let mut counts = true;
         let mut pairs = Vec::new();
@@ -205,22 +205,22 @@ impl WrittenKeys {
             pairs.extend(line.trim_start_matches("export ").split_once('=').filter(|_| counts));
         }
         let value = |wanted: &str| pairs.iter().rfind(|(name, _)| name.trim().eq_ignore_ascii_case(wanted));
-        WrittenKeys::named(cloud, |wanted| filled(value(wanted)?.1.trim().trim_matches(['"', '\''])))
+        StaticCredentials::named(cloud, |wanted| filled(value(wanted)?.1.trim().trim_matches(['"', '\''])))
     }
 
     /// Looks up the keys under the variable names that the AWS or Azure tools use.
-    fn named(cloud: Cloud, value: impl Fn(&str) -> Option<String>) -> Result<WrittenKeys, String> {
+    fn named(cloud: Cloud, value: impl Fn(&str) -> Option<String>) -> Result<StaticCredentials, String> {
         let names = match cloud {
             Cloud::Azure => ["", "AZURE_STORAGE_KEY", "AZURE_STORAGE_SAS_TOKEN"],
             _ => ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"],
         };
         let [id, secret, token] = names.map(value);
-        WrittenKeys { id, secret, token }.complete(cloud, names)
+        StaticCredentials { id, secret, token }.complete(cloud, names)
     }
 
     /// Checks that the keys are complete. The error names what is missing, using the given names for the id, secret and
     /// token.
-    fn complete(self, cloud: Cloud, [id, secret, token]: [&str; 3]) -> Result<WrittenKeys, String> {
+    fn complete(self, cloud: Cloud, [id, secret, token]: [&str; 3]) -> Result<StaticCredentials, String> {
         // These values go into HTTP headers, and object_store panics on an invalid header value.
         let is_visible = |text: &String| text.bytes().all(|byte| byte.is_ascii_graphic());
         match cloud {
@@ -246,7 +246,7 @@ impl fmt::Display for Cloud {
 }
 
 /// The bucket, without the prefix.
-impl fmt::Display for CloudPlace {
+impl fmt::Display for CloudLocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}{}", self.cloud, self.bucket)
     }

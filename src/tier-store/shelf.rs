@@ -43,7 +43,7 @@ pub struct StoredObject {
 /// A storage backend for objects: an object store or a directory. Paths are full paths, and a directory path has no
 /// trailing `/`.
 #[async_trait]
-pub(crate) trait Shelf: Send + Sync {
+pub(crate) trait BucketBackend: Send + Sync {
     async fn write(&self, path: &str, parts: Vec<Bytes>, must_be_new: bool) -> Result<(), BucketError>;
     /// Reads an object or a range of it. Enforces its own timeout, because it is the first to know the size.
     async fn read(&self, path: &str, range: Option<Range<u64>>) -> Result<Bytes, BucketError>;
@@ -81,7 +81,7 @@ pub(crate) fn is_path(path: &str) -> bool {
 }
 
 /// The timeout for a request that transfers this many bytes.
-pub(crate) fn time_for(bytes: u64) -> Duration {
+pub(crate) fn transfer_timeout(bytes: u64) -> Duration {
     TIMEOUT + Duration::from_secs(bytes.min(OBJECT_BYTES_MAX) / BYTES_PER_SECOND_MIN)
 }
 

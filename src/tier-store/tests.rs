@@ -60,7 +60,7 @@ async fn every_shelf_keeps_the_same_promises() {
         // A store's error for a range beyond the end looks like any other, and is retried.
         let failed = top.requests().failed;
         assert!(matches!(failed, 1 | 4), "{failed}");
-        assert_eq!(top.requests(), BucketRequests { put: 4, get: 5 + failed, delete: 2, list: 5, failed });
+        assert_eq!(top.requests(), BucketRequestCounts { put: 4, get: 5 + failed, delete: 2, list: 5, failed });
     }
 }
 

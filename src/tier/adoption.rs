@@ -16,7 +16,7 @@ use std::ops::Range;
 use futures_util::{StreamExt, stream};
 
 use crate::ownership::newest_point;
-use crate::tier_parts::TierParts;
+use crate::tier_parts::TierContext;
 use chain::FoundRuns;
 use ottla_base::ids::{Offset, TopicIdPartition, WallMillis};
 use ottla_metadata::fields::FieldWriter;
@@ -25,10 +25,10 @@ use ottla_metadata::state_table::RecoveryPath;
 use ottla_metadata::tier::{PackId, PackState, RemoteKind, TierNote, indexes_of};
 use ottla_metadata::{ClusterImage, ClusterRecord, ManifestChange};
 use ottla_tier_format::{RestorePointName, TierError};
-use wanted::{AdoptionSources, WantedManifest};
+use wanted::{AdoptionSources, DesiredManifest};
 
 const TABLES_AT_ONCE: usize = 32;
-const INDEXES_AT_ONCE: usize = 8;
+const CONCURRENT_INDEXES: usize = 8;
 /// The maximum number of partitions named in log messages.
 const NAMED_MAX: usize = 100;
 /// A request to the controller ends with the group of records that brings it to this size.
@@ -60,7 +60,7 @@ impl AdoptionScope {
 }
 
 /// Runs an adoption. Returns the time of the newest restore point, or 0 if there is none.
-pub async fn adopt(parts: &TierParts, scope: AdoptionScope) -> Result<WallMillis, TierError> {
+pub async fn adopt(parts: &TierContext, scope: AdoptionScope) -> Result<WallMillis, TierError> {
     let newest = newest_point(parts).await?;
     let newer = newer_image(parts, scope, newest).await?;
     let extends = scope.extends();
@@ -74,7 +74,7 @@ pub async fn adopt(parts: &TierParts, scope: AdoptionScope) -> Result<WallMillis
     }
     let own = parts.metadata.image();
     let mut stored = BTreeMap::new();
-    parts.scanned_packs().visit(&mut |id, bytes| _ = stored.insert(id, bytes)).await?;
+    parts.packs_for_scan().visit(&mut |id, bytes| _ = stored.insert(id, bytes)).await?;
     let indexed = indexed_packs(parts, newer.as_ref().unwrap_or(&own), scope).await?;
     let local = |id: TopicIdPartition| {
         let partition = parts.partitions.hosted(id).ok()?;
@@ -90,7 +90,7 @@ pub async fn adopt(parts: &TierParts, scope: AdoptionScope) -> Result<WallMillis
         maintainer: parts.partitions.node(),
         local: &local,
     };
-    let mut wanted = WantedManifest::of(&sources);
+    let mut wanted = DesiredManifest::of(&sources);
     let in_newer =
         |id| newer.as_ref().and_then(|it| it.tier.pack(id)).is_some_and(|it| it.state == PackState::Committed);
     // An interrupted adoption may have left packs whose runs are not part of any log yet.
@@ -101,7 +101,7 @@ pub async fn adopt(parts: &TierParts, scope: AdoptionScope) -> Result<WallMillis
         None => BTreeSet::new(),
     };
     let unknown = stored.iter().filter(|(id, _)| (scope.is_rebuild() || !is_known(**id)) && !foreign.contains(id));
-    let needs_tables = extends || scope.is_rebuild() || wanted.lacks_packs(&sources);
+    let needs_tables = extends || scope.is_rebuild() || wanted.has_missing_packs(&sources);
     let found = read_tables(parts, unknown.filter(|_| needs_tables).map(|(id, bytes)| (*id, *bytes)).collect()).await?;
     if extends {
         schemas::adopt(parts, newer.as_ref().unwrap_or(&own), &found).await?;
@@ -128,7 +128,7 @@ pub async fn adopt(parts: &TierParts, scope: AdoptionScope) -> Result<WallMillis
 }
 
 /// Logs the offsets that no object holds, and the offsets in a backup that remain deleted.
-fn log_losses(sources: &AdoptionSources<'_>, wanted: &WantedManifest, missing: &[(TopicIdPartition, Range<Offset>)]) {
+fn log_losses(sources: &AdoptionSources<'_>, wanted: &DesiredManifest, missing: &[(TopicIdPartition, Range<Offset>)]) {
     let name = |id: &TopicIdPartition| {
         let topic = sources.own.topics.by_id(id.topic);
         format!("{}-{}", topic.map_or_else(|| id.topic.to_string(), |topic| topic.name.to_string()), id.partition)
@@ -159,7 +159,7 @@ fn log_losses(sources: &AdoptionSources<'_>, wanted: &WantedManifest, missing: &
 
 /// The image of the newest restore point that can be read, if that is newer than this cluster's manifest.
 async fn newer_image(
-    parts: &TierParts,
+    parts: &TierContext,
     scope: AdoptionScope,
     newest: Option<(RestorePointName, WallMillis)>,
 ) -> Result<Option<ClusterImage>, TierError> {
@@ -191,12 +191,12 @@ async fn newer_image(
 
 /// The packs that the indexes of `image` list. A rebuild skips indexes that cannot be read.
 async fn indexed_packs(
-    parts: &TierParts,
+    parts: &TierContext,
     image: &ClusterImage,
     scope: AdoptionScope,
 ) -> Result<BTreeSet<PackId>, TierError> {
     let places: Vec<_> = indexes_of(&image.tier).summaries().map(|(_, summary)| summary.place).collect();
-    let mut lists = stream::iter(places).map(|place| parts.tier.indexes().packs_of(place)).buffered(INDEXES_AT_ONCE);
+    let mut lists = stream::iter(places).map(|place| parts.tier.indexes().packs_of(place)).buffered(CONCURRENT_INDEXES);
     let mut packs = BTreeSet::new();
     while let Some(listed) = lists.next().await {
         match listed {
@@ -213,10 +213,10 @@ async fn indexed_packs(
 }
 
 /// Reads the runs of the given packs, which are pairs of id and size. A damaged pack contributes no runs.
-async fn read_tables(parts: &TierParts, packs: Vec<(PackId, u64)>) -> Result<FoundRuns, TierError> {
+async fn read_tables(parts: &TierContext, packs: Vec<(PackId, u64)>) -> Result<FoundRuns, TierError> {
     let count = packs.len();
     let mut found = FoundRuns::default();
-    let scanned = parts.scanned_packs();
+    let scanned = parts.packs_for_scan();
     let mut tables =
         stream::iter(packs).map(|(id, bytes)| scanned.table(id, bytes)).buffered(TABLES_AT_ONCE).enumerate();
     while let Some((done, table)) = tables.next().await {
@@ -232,7 +232,7 @@ async fn read_tables(parts: &TierParts, packs: Vec<(PackId, u64)>) -> Result<Fou
 }
 
 /// Submits groups of records to the controller. Each group is applied atomically.
-async fn submit(parts: &TierParts, groups: Vec<Vec<ClusterRecord>>) -> Result<(), TierError> {
+async fn submit(parts: &TierContext, groups: Vec<Vec<ClusterRecord>>) -> Result<(), TierError> {
     let mut groups = groups.into_iter().peekable();
     let mut count = 0;
     let mut body = Vec::new();

@@ -11,12 +11,12 @@ use tokio::time::Instant;
 
 use crate::key_audit::audit_keys;
 use crate::search::PackSearch;
-use crate::tier_parts::{JOB_PAUSE, TierParts};
+use crate::tier_parts::{JOB_PAUSE, TierContext};
 use ottla_base::phrases::counted;
 use ottla_encryption::RootKeys;
 use ottla_metadata::tier::{MISSING_PACK, PackId, TierNote, indexes_of};
 use ottla_metadata::{ClusterImage, JobKind, JobState, JobWork, awaited_by};
-use ottla_tier_format::{TierError, TierWork};
+use ottla_tier_format::{TierError, TierOperation};
 
 /// The bucket is audited after each new ownership claim, and then once per this many restore point intervals.
 const POINTS_PER_AUDIT: u32 = 288;
@@ -48,33 +48,36 @@ pub struct Auditor {
 
 impl Auditor {
     /// Runs one audit round. Returns the pause before the next one.
-    pub async fn round(&mut self, parts: &TierParts) -> Duration {
+    pub async fn round(&mut self, parts: &TierContext) -> Duration {
         let generation = parts.findings.lock().generation;
         let Some(generation) = generation else {
             *self = Auditor::default();
             parts.tier.meters().set_root_keys(None);
-            parts.note(TierWork::Audit, &Ok(()));
+            parts.note(TierOperation::Audit, &Ok(()));
             return parts.interval().min(JOB_PAUSE);
         };
         let outcome = self.audit(parts, generation).await;
-        parts.note(TierWork::Audit, &outcome);
+        parts.note(TierOperation::Audit, &outcome);
         let image = parts.metadata.image();
         let is_awaited = outcome.is_ok() && image.orders.open_in_tier().next().is_some();
         if is_awaited { parts.pause(&image) / 4 } else { parts.pause(&image) }
     }
 
-    async fn audit(&mut self, parts: &TierParts, generation: i64) -> Result<(), TierError> {
+    async fn audit(&mut self, parts: &TierContext, generation: i64) -> Result<(), TierError> {
         let now = parts.env.now();
         let interval = parts.restore_point_interval();
         let wait = |has_failed: bool| if has_failed { interval } else { POINTS_PER_AUDIT * interval };
-        if self.keys.as_ref().is_none_or(|(then, outcome)| now >= *then + wait(outcome.is_err() || has_old_root(parts)))
+        if self
+            .keys
+            .as_ref()
+            .is_none_or(|(then, outcome)| now >= *then + wait(outcome.is_err() || has_old_root_key(parts)))
         {
             self.keys = Some((now, audit_keys(parts, false).await));
         }
         let image = parts.metadata.image();
-        let cleared = parts.findings.lock().cleared.clone();
+        let cleared_jobs = parts.findings.lock().cleared_jobs.clone();
         let ready: Vec<_> =
-            image.orders.open_in_tier().filter_map(|it| Some((it, cleared.get(&it.order.id)?))).collect();
+            image.orders.open_in_tier().filter_map(|it| Some((it, cleared_jobs.get(&it.order.id)?))).collect();
         let search = PackSearch::for_jobs(&image, ready.iter().map(|(state, _)| &state.order));
         let is_fresh = |it: &BucketListing| {
             let is_wanted = search.is_some() && it.taken < QUICK_LISTING && now >= it.began + JOB_PAUSE;
@@ -87,7 +90,7 @@ impl Auditor {
         let mut outcome = Ok(());
         for (state, keys) in ready {
             let reported = async {
-                listing.check_reach(parts, &image, state).await?;
+                listing.check_coverage(parts, &image, state).await?;
                 report(parts, state, keys.clone()).await
             };
             outcome = outcome.and(reported.await);
@@ -98,7 +101,7 @@ impl Auditor {
 }
 
 impl BucketListing {
-    async fn make(parts: &TierParts, generation: i64) -> Result<BucketListing, TierError> {
+    async fn make(parts: &TierContext, generation: i64) -> Result<BucketListing, TierError> {
         let began = parts.env.now();
         let before = parts.metadata.image();
         let live = live_packs(parts, &before).await?;
@@ -109,7 +112,7 @@ impl BucketListing {
             Err(_) => unknown
                 .extend((before.tier.pack(id).is_none() && unknown.len() < UNKNOWN_MAX).then_some((id, bytes, 0))),
         };
-        parts.scanned_packs().visit(&mut note).await?;
+        parts.packs_for_scan().visit(&mut note).await?;
         let mut missing: Vec<u64> =
             live.into_iter().zip(is_seen).filter(|(_, is_seen)| !is_seen).map(|it| it.0).collect();
         if unknown.len() == UNKNOWN_MAX {
@@ -158,9 +161,9 @@ impl BucketListing {
 
     /// Fails while an unknown pack may hold records that the job removes, because the job's receipt would then be
     /// false.
-    async fn check_reach(
+    async fn check_coverage(
         &mut self,
-        parts: &TierParts,
+        parts: &TierContext,
         image: &ClusterImage,
         state: &JobState,
     ) -> Result<(), TierError> {
@@ -191,12 +194,12 @@ impl BucketListing {
 }
 
 /// True if the last audit found objects that are still wrapped by a root key other than the current one.
-fn has_old_root(parts: &TierParts) -> bool {
+fn has_old_root_key(parts: &TierContext) -> bool {
     let current = parts.packs().keys().root().map(RootKeys::fingerprint);
     parts.tier.meters().root_keys().unwrap_or_default().keys().any(|id| Some(format!("{id:016x}")) != current)
 }
 
-async fn report(parts: &TierParts, state: &JobState, keys_destroyed: Vec<u64>) -> Result<(), TierError> {
+async fn report(parts: &TierContext, state: &JobState, keys_destroyed: Vec<u64>) -> Result<(), TierError> {
     let job = state.order.id;
     let keys = parts.packs().keys();
     if state.order.kind == JobKind::RotateRoot && keys.root().is_some() {
@@ -208,7 +211,7 @@ async fn report(parts: &TierParts, state: &JobState, keys_destroyed: Vec<u64>) -
         let root = keys.root().map(RootKeys::fingerprint).unwrap_or_default();
         audit_keys(parts, state.nodes.values().all(|report| report.root == root)).await?;
     }
-    let (records_removed, places) = parts.findings.lock().untallied.get(&job).copied().unwrap_or_default();
+    let (records_removed, places) = parts.findings.lock().unreported_counts.get(&job).copied().unwrap_or_default();
     let root = keys.root().map(RootKeys::fingerprint).unwrap_or_default();
     let work = JobWork { records_removed, places, keys_destroyed, root, ..JobWork::default() };
     let reported = parts.metadata.report_order_of_tier(job, work).await;
@@ -216,7 +219,7 @@ async fn report(parts: &TierParts, state: &JobState, keys_destroyed: Vec<u64>) -
 }
 
 /// The packs with live runs, in the image and in its indexes, ascending.
-async fn live_packs(parts: &TierParts, image: &ClusterImage) -> Result<Vec<u64>, TierError> {
+async fn live_packs(parts: &TierContext, image: &ClusterImage) -> Result<Vec<u64>, TierError> {
     let mut live: Vec<u64> =
         image.tier.packs().filter(|(_, pack)| pack.live_bytes > 0).map(|(id, _)| short(id)).collect();
     for (_, summary) in indexes_of(&image.tier).summaries() {

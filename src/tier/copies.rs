@@ -37,15 +37,15 @@ impl CopiedLog<'_> {
         let UploadRange { from, to, .. } = self.stable;
         let upload = |kind, at: Offset, opens| (at < to).then_some(TierCopyStep::Upload(kind, at, opens));
         let steps = match (self.copy, self.draft) {
-            (_, Some(draft)) if self.agrees(draft) => [upload(RemoteKind::Draft, draft.end, false), None],
+            (_, Some(draft)) if self.matches_copy(draft) => [upload(RemoteKind::Draft, draft.end, false), None],
             (_, Some(_)) => [Some(TierCopyStep::Change(RemoteKind::Draft, LogChange::Remove)), None],
             (None, None) => [upload(RemoteKind::Copy, from, true), None],
-            (Some(copy), None) if !self.agrees(copy) && from == self.log_end => {
+            (Some(copy), None) if !self.matches_copy(copy) && from == self.log_end => {
                 [Some(TierCopyStep::Change(RemoteKind::Copy, LogChange::Remove)), None]
             }
             // A new leader may not know yet that all of the copy is stable.
             (Some(copy), None)
-                if !self.agrees(copy) || (copy.end <= to && from < to && self.is_stale(copy, now_ms)) =>
+                if !self.matches_copy(copy) || (copy.end <= to && from < to && self.is_stale(copy, now_ms)) =>
             {
                 [upload(RemoteKind::Draft, from, true), None]
             }
@@ -58,7 +58,7 @@ impl CopiedLog<'_> {
     }
 
     /// False if the log's records differ from those that were copied, as after an unclean election.
-    fn agrees(&self, copy: &RemoteLog) -> bool {
+    fn matches_copy(&self, copy: &RemoteLog) -> bool {
         let own = Some((self.epoch_at)(copy.end - 1)).filter(|epoch| *epoch >= 0);
         copy.end <= self.log_end && own.zip(copy.epoch_of(copy.end - 1)).is_none_or(|(own, copied)| own == copied)
     }

@@ -6,32 +6,32 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 
-use crate::tier_parts::TierParts;
+use crate::tier_parts::TierContext;
 use ottla_base::ids::{Offset, TopicIdPartition};
 use ottla_metadata::jobs::erasures_in_tier;
 use ottla_metadata::tier::{Run, indexes_of};
 use ottla_partitions::{Partition, next_offset_to_fetch_back};
 use ottla_records::BatchHeader;
-use ottla_tier_format::{RunHead, RunQuery, TierError, TierWork};
+use ottla_tier_format::{RunHeader, RunQuery, TierError, TierOperation};
 
-const PARTITIONS_AT_ONCE: usize = 4;
-const BLOCKS_AT_ONCE: usize = 4;
+const CONCURRENT_PARTITIONS: usize = 4;
+const CONCURRENT_BLOCKS: usize = 4;
 const RUNS_PER_ROUND: usize = 32;
 
 /// Runs one download round. Returns the pause before the next one.
-pub async fn round(parts: &TierParts) -> Duration {
+pub async fn round(parts: &TierContext) -> Duration {
     let wanted = parts.partitions.all().into_iter().filter(|partition| next_offset_to_fetch_back(partition).is_some());
     let fetches: Vec<_> = wanted.map(|partition| fetch_runs(parts, partition)).collect();
-    let progress: Vec<bool> = stream::iter(fetches).buffered(PARTITIONS_AT_ONCE).collect().await;
+    let progress: Vec<bool> = stream::iter(fetches).buffered(CONCURRENT_PARTITIONS).collect().await;
     if progress.contains(&true) { Duration::ZERO } else { parts.interval() }
 }
 
 /// Downloads the next runs of a partition. Returns true if the local log start offset has moved.
-async fn fetch_runs(parts: &TierParts, partition: Arc<Partition>) -> bool {
+async fn fetch_runs(parts: &TierContext, partition: Arc<Partition>) -> bool {
     for fetched in 0..RUNS_PER_ROUND {
         let Some(offset) = next_offset_to_fetch_back(&partition) else { return fetched > 0 };
         let outcome = fetch_run(parts, &partition, offset + 1).await;
-        parts.note(TierWork::Fetch, &outcome);
+        parts.note(TierOperation::Fetch, &outcome);
         if outcome != Ok(true) {
             return fetched > 0;
         }
@@ -40,7 +40,7 @@ async fn fetch_runs(parts: &TierParts, partition: Arc<Partition>) -> bool {
 }
 
 /// Downloads the part of a run before `local_start`. Returns false if the partition cannot accept it now.
-async fn fetch_run(parts: &TierParts, partition: &Arc<Partition>, local_start: Offset) -> Result<bool, TierError> {
+async fn fetch_run(parts: &TierContext, partition: &Arc<Partition>, local_start: Offset) -> Result<bool, TierError> {
     let id = partition.id();
     let packs = parts.packs();
     let image = parts.metadata.image();
@@ -52,7 +52,7 @@ async fn fetch_run(parts: &TierParts, partition: &Arc<Partition>, local_start: O
     let from_of = |index: usize| index.checked_sub(1).map_or(run.from, |before| head.blocks[before].to).max(start);
     let wanted = (0..head.blocks.len()).rev().filter(|index| from_of(*index) < local_start.min(head.blocks[*index].to));
     let reads: Vec<_> = wanted.map(|index| read_block(parts, id, run, &head, index)).collect();
-    let mut blocks = stream::iter(reads).buffered(BLOCKS_AT_ONCE);
+    let mut blocks = stream::iter(reads).buffered(CONCURRENT_BLOCKS);
     let mut to = local_start;
     while let Some(block) = blocks.next().await {
         let (index, mut batches) = block?;
@@ -72,13 +72,17 @@ async fn fetch_run(parts: &TierParts, partition: &Arc<Partition>, local_start: O
 }
 
 async fn read_block(
-    parts: &TierParts,
+    parts: &TierContext,
     id: TopicIdPartition,
     run: &Run,
-    head: &Arc<RunHead>,
+    head: &Arc<RunHeader>,
     index: usize,
 ) -> Result<(usize, Vec<Bytes>), TierError> {
     let read = parts.packs().block(id, run, head, index).await;
-    parts.tier.meters().count(TierWork::Fetch, id.topic, read.is_ok().then(|| u64::from(head.blocks[index].length)));
+    parts.tier.meters().count(
+        TierOperation::Fetch,
+        id.topic,
+        read.is_ok().then(|| u64::from(head.blocks[index].length)),
+    );
     Ok((index, read?))
 }

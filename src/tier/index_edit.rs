@@ -6,13 +6,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::rewrite_plan::{RunGroup, is_plain};
+use crate::rewrite_plan::{RunGroup, is_plaintext};
 use ottla_base::ids::{Offset, TopicIdPartition, WallMillis};
 use ottla_metadata::tier::{
     FirstRun, IndexSummary, IndexedSpan, PackId, RemoteKind, Run, TierManifest, indexes_of, topic_bit,
 };
 use ottla_metadata::{IndexCommit, SpanChange};
-use ottla_tier_format::{IndexContents, IndexedLog, IndexedPack, cut_runs};
+use ottla_tier_format::{IndexContents, IndexedLog, IndexedPack, truncate_runs};
 
 /// Packs to move from the image into an index, with all their live runs. These are the oldest runs of their logs in the
 /// image.
@@ -60,7 +60,7 @@ impl<'a> IndexEdit<'a> {
                 continue;
             };
             let start = manifest.tiered(id).filter(|_| span.first.index == number).map_or(0, |log| log.start);
-            let kept = cut_runs(&log.runs[log.runs.partition_point(|run| run.to <= start)..], span.to);
+            let kept = truncate_runs(&log.runs[log.runs.partition_point(|run| run.to <= start)..], span.to);
             if kept != log.runs || log.end > span.to {
                 edit.note_replacement(id, &log.runs, &kept);
             }
@@ -117,7 +117,7 @@ impl<'a> IndexEdit<'a> {
     }
 
     /// Records that a pack holds nothing that any job up to and including `job` removes.
-    pub fn note_searched(&mut self, id: PackId, job: u32) {
+    pub fn record_searched(&mut self, id: PackId, job: u32) {
         self.contents.packs.entry(id).and_modify(|pack| pack.job = job);
         self.has_searched = true;
     }
@@ -180,7 +180,7 @@ impl<'a> IndexEdit<'a> {
     /// The summary of the edited index; `None` if no pack is left.
     fn summary(&self, live: &BTreeMap<PackId, u32>) -> Option<IndexSummary> {
         let IndexContents { logs, packs } = &self.contents;
-        let plain = logs.iter().filter(|(_, log)| log.runs.iter().any(is_plain));
+        let plain = logs.iter().filter(|(_, log)| log.runs.iter().any(is_plaintext));
         Some(IndexSummary {
             place: self.commit.before.unwrap_or_default().place,
             runs: logs.values().map(|log| log.runs.len() as u32).sum(),

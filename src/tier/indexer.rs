@@ -13,12 +13,12 @@ use tokio::time::Instant;
 use crate::index_edit::{EditedIndex, IndexAddition, IndexEdit};
 use crate::pack_keys::{PackKeys, is_encrypted};
 use crate::reclaimer::{MATCHES_MAX, SEARCH_TIME_MAX};
-use crate::rewrite_plan::is_plain;
+use crate::rewrite_plan::is_plaintext;
 use crate::rewriter::{Rewriter, RewrittenPack};
 use crate::search::PackSearch;
-use crate::shipping::Shipment;
-use crate::tally::JobTally;
-use crate::tier_parts::{TierParts, has_indexes};
+use crate::shipping::InFlightPack;
+use crate::tally::TierJobCounts;
+use crate::tier_parts::{TierContext, has_indexes};
 use ottla_base::ids::{Offset, TopicId, TopicIdPartition, WallMillis};
 use ottla_config::{TopicSettings, later_settings};
 use ottla_metadata::tier::{FirstRun, IndexSummary, MISSING_PACK, PackId, RemoteKind, indexes_of, topic_bit};
@@ -26,8 +26,8 @@ use ottla_metadata::tier_retention::{RetentionLimit, TieredRetention};
 use ottla_metadata::{ClusterImage, LogChange, ManifestChange, ResourceKind, TierChange};
 use ottla_tier_format::{IndexContents, PACK_BYTES, PackWriter, RunQuery, TierError};
 
-/// Runs are moved once the image exceeds its target run count by 1/`EXCESS_SHARE`.
-const EXCESS_SHARE: usize = 4;
+/// Runs are moved once the image exceeds its target run count by 1/`EXCESS_DIVISOR`.
+const EXCESS_DIVISOR: usize = 4;
 /// An index is full at this multiple of the runs that the image keeps, or at four runs per log if that is more.
 const INDEX_FACTOR: usize = 8;
 /// With more runs than this in the image, finalizing the upgrade that enables indexes is overdue.
@@ -37,7 +37,7 @@ const UNINDEXED_RUNS_MAX: usize = 1_000_000;
 const DEAD_PACKS_MAX: usize = 500_000;
 /// Each visit rewrites the whole index, so the search limits are scaled up by one step per this many runs in it.
 const RUNS_PER_SEARCH: usize = 16_384;
-const SEARCHES_AT_ONCE: usize = 4;
+const CONCURRENT_SEARCHES: usize = 4;
 
 /// A broker's in-memory state about the indexes.
 #[derive(Default)]
@@ -57,7 +57,7 @@ impl Indexer {
     /// moved, and the packs that must be rewritten first.
     pub async fn fill(
         &mut self,
-        parts: &TierParts,
+        parts: &TierContext,
         garbage: &BTreeMap<PackId, WallMillis>,
     ) -> Result<(bool, BTreeSet<PackId>), TierError> {
         let image = parts.metadata.image();
@@ -72,10 +72,10 @@ impl Indexer {
                  enable the feature that stores the index of these ranges in the bucket instead of in the metadata"
             )));
         }
-        if runs <= kept + kept / EXCESS_SHARE
+        if runs <= kept + kept / EXCESS_DIVISOR
             || !parts.is_maintainer(&image)
             || !has_indexes(&image)
-            || indexes.has_cut_spans()
+            || indexes.has_truncated_spans()
             || has_records_only_on_disks(parts, &image)
         {
             return Ok((false, BTreeSet::new()));
@@ -102,7 +102,7 @@ impl Indexer {
     }
 
     /// Visits the most urgent of this broker's indexes that have work due. Returns true if there was one.
-    pub async fn visit_next(&mut self, parts: &TierParts, rewriter: &mut Rewriter) -> Result<bool, TierError> {
+    pub async fn visit_next(&mut self, parts: &TierContext, rewriter: &mut Rewriter) -> Result<bool, TierError> {
         let image = parts.metadata.image();
         let indexes = indexes_of(&image.tier);
         let search = PackSearch::of(&image);
@@ -130,7 +130,7 @@ impl Indexer {
     /// The next index to visit, and whether it must be read or only marked as clean for the open jobs.
     fn next_due(
         &self,
-        parts: &TierParts,
+        parts: &TierContext,
         image: &ClusterImage,
         search: Option<&PackSearch>,
     ) -> Option<(u32, IndexSummary, bool)> {
@@ -160,7 +160,7 @@ impl Indexer {
                 || (expired.contains(&number) && since(parts.restore_point_interval()));
             let is_awaited = search.is_some_and(|search| search.waits_for(it.order));
             let needs_reading = is_stale
-                || search.is_some_and(|search| search.concerns(it.order, it.topics, it.garbage_since_ms.is_some()))
+                || search.is_some_and(|search| search.needs_search(it.order, it.topics, it.garbage_since_ms.is_some()))
                 || digest(&encrypted, it).is_some_and(|digest| self.encrypted.get(&number) != Some(&digest));
             let visited = self.visited.get(&number).map(|(then, _)| *then);
             // Under a continuous stream of jobs, indexes that no job is waiting for must still get their turn.
@@ -173,7 +173,7 @@ impl Indexer {
     /// Visits one index. Returns true if the visit changed the index, or found that no change is needed.
     async fn visit(
         &mut self,
-        parts: &TierParts,
+        parts: &TierContext,
         rewriter: &mut Rewriter,
         number: u32,
         summary: IndexSummary,
@@ -186,7 +186,7 @@ impl Indexer {
         }
         rewriter.keys.follow(parts, &image).await?;
         let mut edit = IndexEdit::new(&image.tier, number, contents);
-        let mut tally = JobTally::default();
+        let mut tally = TierJobCounts::default();
         let live = edit.note_garbage(parts.env.wall_ms());
         let (mut moved, searched) = search_packs(parts, &image, &mut edit, &mut tally).await;
         let oldest_garbage_ms = parts.env.wall_ms() - parts.garbage_age_max().as_millis() as i64;
@@ -196,7 +196,7 @@ impl Indexer {
         let encrypted = encrypted_topics(parts, &image);
         let of_encrypted = edit.contents.logs.iter().filter(|(id, _)| encrypted.contains(&id.topic));
         let plain: BTreeSet<PackId> =
-            of_encrypted.flat_map(|(_, log)| &log.runs).filter(|it| is_plain(it)).map(|it| it.pack).collect();
+            of_encrypted.flat_map(|(_, log)| &log.runs).filter(|it| is_plaintext(it)).map(|it| it.pack).collect();
         if plain.is_empty() {
             self.encrypted.extend(digest(&encrypted, &summary).map(|digest| (number, digest)));
         }
@@ -215,7 +215,7 @@ impl Indexer {
 
     async fn read(
         &mut self,
-        parts: &TierParts,
+        parts: &TierContext,
         number: u32,
         summary: &IndexSummary,
     ) -> Result<IndexContents, TierError> {
@@ -232,16 +232,16 @@ impl Indexer {
 /// Applies retention to the runs of spans. Records that are not uploaded yet do not count towards `retention.bytes`
 /// here.
 struct SpanRetention<'a> {
-    parts: &'a TierParts,
+    parts: &'a TierContext,
     image: &'a ClusterImage,
     settings: Option<(TopicId, TopicSettings)>,
     /// False while the recorded size of a span may be too high.
-    knows_bytes: bool,
+    is_size_exact: bool,
 }
 
 impl<'a> SpanRetention<'a> {
-    fn new(parts: &'a TierParts, image: &'a ClusterImage) -> SpanRetention<'a> {
-        SpanRetention { parts, image, settings: None, knows_bytes: !indexes_of(&image.tier).has_cut_spans() }
+    fn new(parts: &'a TierContext, image: &'a ClusterImage) -> SpanRetention<'a> {
+        SpanRetention { parts, image, settings: None, is_size_exact: !indexes_of(&image.tier).has_truncated_spans() }
     }
 
     /// The new start offset of a log whose span begins with `runs`, if retention advances it.
@@ -265,7 +265,7 @@ impl<'a> SpanRetention<'a> {
             }
             (id.topic, settings)
         });
-        let bytes_kept = u64::try_from(settings.retention_bytes).ok().filter(|_| self.knows_bytes);
+        let bytes_kept = u64::try_from(settings.retention_bytes).ok().filter(|_| self.is_size_exact);
         let mut bytes = log.bytes;
         let mut start = log.start;
         for run in runs {
@@ -282,7 +282,7 @@ impl<'a> SpanRetention<'a> {
 }
 
 /// True if a disk may have records that no object holds. Leaders keep them only while their runs are in the image.
-fn has_records_only_on_disks(parts: &TierParts, image: &ClusterImage) -> bool {
+fn has_records_only_on_disks(parts: &TierContext, image: &ClusterImage) -> bool {
     let mut logs = image.tier.logs().filter(|_| image.tier.pack(MISSING_PACK).is_some());
     logs.any(|((_, id), log)| {
         let local_start = || Some(parts.partitions.hosted(id).ok()?.tier_figures()?.local_start);
@@ -291,7 +291,7 @@ fn has_records_only_on_disks(parts: &TierParts, image: &ClusterImage) -> bool {
 }
 
 /// Applies retention by advancing the start offsets of the logs whose spans begin in this index.
-async fn apply_retention(parts: &TierParts, number: u32, contents: &IndexContents) -> Result<(), TierError> {
+async fn apply_retention(parts: &TierContext, number: u32, contents: &IndexContents) -> Result<(), TierError> {
     let image = parts.metadata.image();
     let mut retention = SpanRetention::new(parts, &image);
     let mut changes = Vec::new();
@@ -314,10 +314,10 @@ async fn apply_retention(parts: &TierParts, number: u32, contents: &IndexContent
 
 /// Searches the packs that a job is waiting for, for a limited time. Returns the packs with a match.
 async fn search_packs(
-    parts: &TierParts,
+    parts: &TierContext,
     image: &ClusterImage,
     edit: &mut IndexEdit<'_>,
-    tally: &mut JobTally,
+    tally: &mut TierJobCounts,
 ) -> (Vec<PackId>, Result<(), TierError>) {
     let mut matches = Vec::new();
     let mut outcome = Ok(());
@@ -328,13 +328,13 @@ async fn search_packs(
     let waiting = edit.contents.packs.iter().filter(|(id, pack)| search.waits_for(pack.job) && live.contains_key(id));
     let (mut suspects, clean): (Vec<_>, Vec<_>) = waiting
         .map(|(id, pack)| (*id, *pack))
-        .partition(|(_, pack)| search.concerns(pack.job, pack.topics, pack.garbage_since_ms.is_some()));
-    clean.iter().for_each(|(id, _)| edit.note_searched(*id, search.latest));
+        .partition(|(_, pack)| search.needs_search(pack.job, pack.topics, pack.garbage_since_ms.is_some()));
+    clean.iter().for_each(|(id, _)| edit.record_searched(*id, search.latest));
     suspects.sort_by_key(|(_, pack)| pack.job);
     // A match that this visit does not rewrite would be searched, and counted, again.
     let mut matched_bytes = 0;
     let bytes_max = MATCHES_MAX * PACK_BYTES;
-    for some in suspects.chunks(SEARCHES_AT_ONCE) {
+    for some in suspects.chunks(CONCURRENT_SEARCHES) {
         let is_full = |matches: usize, bytes: usize| matches >= MATCHES_MAX * scale || bytes >= bytes_max;
         if outcome.is_err() || is_full(matches.len(), matched_bytes) || parts.env.now() >= deadline {
             break;
@@ -342,7 +342,7 @@ async fn search_packs(
         let searches: Vec<_> = some.iter().map(|(id, it)| search.has_match(parts, *id, it.job, it.bytes)).collect();
         for ((id, pack), found) in some.iter().zip(join_all(searches).await) {
             match found {
-                Ok(false) => edit.note_searched(*id, search.latest),
+                Ok(false) => edit.record_searched(*id, search.latest),
                 Ok(true) if is_full(matches.len(), matched_bytes) => {}
                 Ok(true) => {
                     matches.push(*id);
@@ -359,12 +359,12 @@ async fn search_packs(
 /// What a visit has changed so far: the index, and the counts of the jobs.
 struct VisitChanges<'a, 'm> {
     edit: &'a mut IndexEdit<'m>,
-    tally: &'a mut JobTally,
+    tally: &'a mut TierJobCounts,
 }
 
 /// Moves the live runs of the first `packs` into new ones. After a failure, `edit` has those that were moved.
 async fn rewrite(
-    parts: &TierParts,
+    parts: &TierContext,
     image: &ClusterImage,
     rewriter: &mut Rewriter,
     packs: &[PackId],
@@ -376,8 +376,8 @@ async fn rewrite(
         if parts.env.now() >= deadline {
             break;
         }
-        if let Some(RewrittenPack { shipment, rewrites }) = rewriter.write_pack(parts, image, &groups).await? {
-            shipment.arrival(parts).await?;
+        if let Some(RewrittenPack { in_flight, rewrites }) = rewriter.write_pack(parts, image, &groups).await? {
+            in_flight.await_upload(parts).await?;
             rewrites.iter().for_each(|(_, removed)| tally.add_records(removed));
             edit.replace(&rewrites.iter().map(|(rewrite, _)| (rewrite.id.1, rewrite.run)).collect::<Vec<_>>());
         }
@@ -387,7 +387,7 @@ async fn rewrite(
 
 /// Stores the new version of an index, and has the controller replace the old one. If that fails, the tier maintainer
 /// abandons the packs that were begun for it.
-async fn commit(parts: &TierParts, image: &ClusterImage, edited: EditedIndex) -> Result<(), TierError> {
+async fn commit(parts: &TierContext, image: &ClusterImage, edited: EditedIndex) -> Result<(), TierError> {
     let EditedIndex { mut commit, contents, exhausted } = edited;
     for (id, offset) in exhausted {
         let found = parts.tier.indexes().locate(indexes_of(&image.tier), RunQuery::at(id, offset)).await?;
@@ -402,13 +402,16 @@ async fn commit(parts: &TierParts, image: &ClusterImage, edited: EditedIndex) ->
         let run = parts.env.blocking(move || contents.encode(id)).await;
         summary.place = pack.add(vec![run])[0];
         // An index holds no records, so no job applies to it.
-        Shipment::begin(parts, &parts.metadata.image(), pack, &PackKeys::default()).await?.arrival(parts).await?;
+        InFlightPack::begin(parts, &parts.metadata.image(), pack, &PackKeys::default())
+            .await?
+            .await_upload(parts)
+            .await?;
     }
     parts.change_manifest(ManifestChange::Index(Box::new(commit))).await
 }
 
 /// The topics with spans whose new runs are encrypted.
-fn encrypted_topics(parts: &TierParts, image: &ClusterImage) -> BTreeSet<TopicId> {
+fn encrypted_topics(parts: &TierContext, image: &ClusterImage) -> BTreeSet<TopicId> {
     let spans = indexes_of(&image.tier).spans().filter(|_| parts.packs().keys().root().is_some());
     let topics: BTreeSet<TopicId> = spans.map(|(id, _)| id.topic).collect();
     topics.into_iter().filter(|topic| is_encrypted(parts, image, *topic)).collect()

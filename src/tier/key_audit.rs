@@ -5,14 +5,14 @@
 
 use std::collections::BTreeMap;
 
-use crate::tier_parts::TierParts;
+use crate::tier_parts::TierContext;
 use ottla_metadata::ClusterImage;
 use ottla_metadata::gate::capabilities::has_root_key_everywhere;
-use ottla_tier_format::{RootKeyUse, TierError};
+use ottla_tier_format::{RootKeyUsage, TierError};
 
 /// Uploads keys that are missing from the bucket again, from this broker's memory. Returns a failure if a missing key
 /// is not in memory.
-pub async fn restore_lost_keys(parts: &TierParts) -> Result<Option<TierError>, TierError> {
+pub async fn restore_lost_keys(parts: &TierContext) -> Result<Option<TierError>, TierError> {
     let keys = parts.packs().keys();
     let before = parts.metadata.image();
     let destroyed = || before.orders.iter().filter_map(|job| job.tier.as_ref()).flat_map(|it| &it.keys_destroyed);
@@ -29,7 +29,7 @@ pub async fn restore_lost_keys(parts: &TierParts) -> Result<Option<TierError>, T
         if !is_still_needed(parts, id).await? {
             continue;
         }
-        if !keys.put_again(id).await? {
+        if !keys.reupload(id).await? {
             failure = Some(TierError::Unreadable(format!(
                 "the object `keys/{id:016x}` is missing from the bucket. It holds an encryption key that this broker \
                  has not cached, so records encrypted with that key cannot be read. Restore the object and check the \
@@ -50,13 +50,13 @@ pub async fn restore_lost_keys(parts: &TierParts) -> Result<Option<TierError>, T
 
 /// Opens every key and the head of every restore point, and rewraps them with the current root key if `is_requested` is
 /// set or it is safe to do so. Publishes which root keys are needed, and fails if a key cannot be unwrapped.
-pub async fn audit_keys(parts: &TierParts, is_requested: bool) -> Result<(), TierError> {
+pub async fn audit_keys(parts: &TierContext, is_requested: bool) -> Result<(), TierError> {
     let packs = parts.packs();
     let image = parts.metadata.image();
     let current = packs.keys().root().map(|root| root.fingerprint());
     let current = current.filter(|root| is_requested || has_root_key_everywhere(&image, root));
     let current = current.and_then(|root| u64::from_str_radix(&root, 16).ok());
-    let mut uses = BTreeMap::<u64, RootKeyUse>::new();
+    let mut uses = BTreeMap::<u64, RootKeyUsage>::new();
     let mut failure = None;
     for (id, _) in image.tier.keys() {
         let (mut root, opened) = match packs.keys().open_stored(id).await {
@@ -72,7 +72,7 @@ pub async fn audit_keys(parts: &TierParts, is_requested: bool) -> Result<(), Tie
     }
     for name in packs.restore_points().await? {
         let rewrap = async {
-            let root = packs.restore_point_head(name).await?.root;
+            let root = packs.restore_point_header(name).await?.root;
             if current.is_none() || root == current {
                 return Ok(root);
             }
@@ -93,11 +93,11 @@ pub async fn audit_keys(parts: &TierParts, is_requested: bool) -> Result<(), Tie
 }
 
 /// Writes a cached key with the current root key. False if the key is no longer needed.
-async fn rewrap_key(parts: &TierParts, id: u64) -> Result<bool, TierError> {
+async fn rewrap_key(parts: &TierContext, id: u64) -> Result<bool, TierError> {
     if !is_still_needed(parts, id).await? {
         return Ok(false);
     }
-    parts.packs().keys().put_again(id).await?;
+    parts.packs().keys().reupload(id).await?;
     if parts.synced_image().await?.tier.key(id).is_none() {
         parts.packs().keys().delete(id).await?;
     }
@@ -106,7 +106,7 @@ async fn rewrap_key(parts: &TierParts, id: u64) -> Result<bool, TierError> {
 
 /// False for a key that the tier maintainer may be about to destroy. Also checks with the controller, because this
 /// broker's image could predate the destruction.
-async fn is_still_needed(parts: &TierParts, id: u64) -> Result<bool, TierError> {
+async fn is_still_needed(parts: &TierContext, id: u64) -> Result<bool, TierError> {
     let is_needed = |image: &ClusterImage| {
         image.tier.key(id).is_some_and(|key| {
             image.topics.by_id(key.topic).is_some() && key.generation >= image.orders.retired_below(key.topic)

@@ -46,12 +46,12 @@ use tokio::sync::watch;
 
 use ottla_base::env::{BoxFuture, Env};
 use ottla_metadata::ClusterImage;
-pub use tier_parts::{SchemaImport, TierFindings, TierParts};
+pub use tier_parts::{SchemaImport, TierContext, TierSharedState};
 
 const PAUSE_AFTER_PANIC: Duration = Duration::from_secs(5);
 
 /// Starts the tasks of a broker that has a tier.
-pub fn start(parts: &TierParts) {
+pub fn start(parts: &TierContext) {
     start_task(parts, |parts, mut uploader: uploader::Uploader| {
         Box::pin(async move { (uploader.round(&parts).await, uploader) })
     });
@@ -70,7 +70,7 @@ pub fn start(parts: &TierParts) {
 /// One round of a task. It yields the pause before the next round, and the state to pass to it.
 type TaskRound<S> = BoxFuture<'static, (Duration, S)>;
 
-fn start_task<S: Default + Send + 'static>(parts: &TierParts, round: fn(TierParts, S) -> TaskRound<S>) {
+fn start_task<S: Default + Send + 'static>(parts: &TierContext, round: fn(TierContext, S) -> TaskRound<S>) {
     let env = parts.env.clone();
     let images = parts.metadata.watch();
     let parts = parts.clone();

@@ -13,25 +13,25 @@ use futures_util::future::join_all;
 use tokio::time::Instant;
 
 use crate::ownership::Ownership;
-use crate::restore_points::{JobNeeds, RestorePoints};
+use crate::restore_points::{RequiredDeletions, RestorePoints};
 use crate::search::removes_records;
-use crate::tier_parts::{JOB_PAUSE, TierParts};
+use crate::tier_parts::{JOB_PAUSE, TierContext};
 use ottla_base::ids::KafkaUuid;
 use ottla_base::sabotage;
-use ottla_metadata::tier::{Pack, PackId, PackState, TierKey, TierStanding, indexes_of};
-use ottla_metadata::{ClusterImage, Job, JobKind, TierChange, earlier_ids};
-use ottla_tier_format::{TierError, TierWork};
+use ottla_metadata::tier::{Pack, PackId, PackState, TierKey, TierOwnershipState, indexes_of};
+use ottla_metadata::{ClusterImage, Job, JobKind, TierChange, previous_ids};
+use ottla_tier_format::{TierError, TierOperation};
 
-/// An uncommitted pack is abandoned after two delete delays, but no earlier than `BEGUN_MIN` or `BEGUN_ROUNDS` rounds,
-/// whichever is shorter.
-const BEGUN_MIN: Duration = Duration::from_secs(20);
-const BEGUN_ROUNDS: u32 = 30;
+/// An uncommitted pack is abandoned after two delete delays, but no earlier than `UNCOMMITTED_AGE_MIN` or
+/// `UNCOMMITTED_ROUNDS` rounds, whichever is shorter.
+const UNCOMMITTED_AGE_MIN: Duration = Duration::from_secs(20);
+const UNCOMMITTED_ROUNDS: u32 = 30;
 /// How long a job waits for an uncommitted pack. This is longer than the deadline of any PUT.
-const PUT_TIME: Duration = Duration::from_secs(180);
+const PUT_WAIT_MAX: Duration = Duration::from_secs(180);
 /// The number of delete delays that pass before an abandoned pack is deleted.
 const ABANDONED_DELAYS: u32 = 6;
 const DELETIONS_PER_ROUND: usize = 2000;
-const DELETIONS_AT_ONCE: usize = 16;
+const CONCURRENT_DELETIONS: usize = 16;
 
 /// The work that is due in one round.
 #[derive(Default)]
@@ -40,11 +40,11 @@ struct MaintainerPlan {
     overdue: Vec<PackId>,
     /// The packs to delete: those that no restore point needs, and those that a job needs deleted.
     expired: Vec<PackId>,
-    condemned: Vec<PackId>,
+    packs_to_purge: Vec<PackId>,
     /// The keys of deleted topics that no restore point needs, or that were retired.
-    spent_keys: Vec<u64>,
+    obsolete_keys: Vec<u64>,
     /// The open jobs for which no matching pack remains, each with the keys that it destroys.
-    cleared: Vec<(u32, Vec<u64>)>,
+    cleared_jobs: Vec<(u32, Vec<u64>)>,
 }
 
 /// The tier maintainer's state between rounds. A new tier maintainer can start without it.
@@ -53,25 +53,25 @@ pub struct TierMaintainer {
     ownership: Ownership,
     points: RestorePoints,
     /// Since when each pack has been in the begun state, or dead.
-    watched: BTreeMap<PackId, (PackState, Instant)>,
+    state_since: BTreeMap<PackId, (PackState, Instant)>,
 }
 
 impl TierMaintainer {
     /// Runs one maintenance round. Returns the pause before the next one.
-    pub async fn round(&mut self, parts: &TierParts) -> Duration {
+    pub async fn round(&mut self, parts: &TierContext) -> Duration {
         let image = parts.metadata.image();
         let meters = parts.tier.meters();
         if !parts.is_maintainer(&image) {
             *self = TierMaintainer::default();
             parts.findings.lock().generation = None;
             meters.set_restore_point_ms(None);
-            parts.note(TierWork::Keep, &Ok(()));
+            parts.note(TierOperation::Keep, &Ok(()));
             return parts.interval().min(JOB_PAUSE);
         }
         meters.set_restore_point_ms(meters.restore_point_ms().or(Some(parts.env.wall_ms())));
         let outcome = self.keep(parts, &image).await;
-        parts.note(TierWork::Keep, &outcome);
-        match TierStanding::of(&parts.metadata.image()) {
+        parts.note(TierOperation::Keep, &outcome);
+        match TierOwnershipState::of(&parts.metadata.image()) {
             standing if standing.awaits_manifest() => parts.interval().min(JOB_PAUSE),
             _ if outcome == Ok(true) => Duration::ZERO,
             _ => parts.pause(&image),
@@ -79,10 +79,10 @@ impl TierMaintainer {
     }
 
     /// Does the work that is due. Returns true if more work is due immediately.
-    async fn keep(&mut self, parts: &TierParts, image: &ClusterImage) -> Result<bool, TierError> {
-        if TierStanding::of(image) != TierStanding::Owner {
+    async fn keep(&mut self, parts: &TierContext, image: &ClusterImage) -> Result<bool, TierError> {
+        if TierOwnershipState::of(image) != TierOwnershipState::Owner {
             // The state gathered so far may refer to a manifest that an adoption replaces.
-            (self.points, self.watched) = Default::default();
+            (self.points, self.state_since) = Default::default();
             parts.findings.lock().generation = None;
             return self.ownership.confirm(parts).await.map(|_| true);
         }
@@ -91,8 +91,9 @@ impl TierMaintainer {
             parts.change(TierChange::Abandon(plan.overdue.clone())).await?;
         }
         let is_due = self.points.is_due(parts, image);
-        let has_deletions = !plan.expired.is_empty() || !plan.condemned.is_empty() || !plan.spent_keys.is_empty();
-        if !is_due && !has_deletions && plan.cleared.is_empty() {
+        let has_deletions =
+            !plan.expired.is_empty() || !plan.packs_to_purge.is_empty() || !plan.obsolete_keys.is_empty();
+        if !is_due && !has_deletions && plan.cleared_jobs.is_empty() {
             return self.points.failure().map_or(Ok(false), Err);
         }
         let generation = self.ownership.confirm(parts).await?;
@@ -101,57 +102,60 @@ impl TierMaintainer {
             // The plan predates the current claim.
             return Ok(true);
         }
-        let needs = JobNeeds {
-            packs: plan.condemned.iter().copied().filter(|id| !self.points.has_released(*id)).collect(),
-            jobs: plan.cleared.iter().filter(|(_, keys)| !keys.is_empty()).map(|(id, _)| *id).collect(),
+        let needs = RequiredDeletions {
+            packs: plan.packs_to_purge.iter().copied().filter(|id| !self.points.has_released(*id)).collect(),
+            jobs: plan.cleared_jobs.iter().filter(|(_, keys)| !keys.is_empty()).map(|(id, _)| *id).collect(),
         };
         if !needs.packs.is_empty() || !needs.jobs.is_empty() {
             if !self.points.replace(parts, generation, needs).await? {
-                plan.condemned.retain(|id| self.points.has_released(*id));
-                plan.cleared.retain(|(_, keys)| keys.is_empty());
+                plan.packs_to_purge.retain(|id| self.points.has_released(*id));
+                plan.cleared_jobs.retain(|(_, keys)| keys.is_empty());
             }
         } else if is_due {
             self.points.write(parts, generation).await?;
         }
-        let retired = plan.cleared.iter().flat_map(|(_, keys)| keys);
-        let keys: BTreeSet<u64> = retired.chain(&plan.spent_keys).copied().collect();
-        let packs: Vec<PackId> = plan.condemned.iter().chain(&plan.expired).copied().collect();
+        let retired = plan.cleared_jobs.iter().flat_map(|(_, keys)| keys);
+        let keys: BTreeSet<u64> = retired.chain(&plan.obsolete_keys).copied().collect();
+        let packs: Vec<PackId> = plan.packs_to_purge.iter().chain(&plan.expired).copied().collect();
         let outcome = delete(parts, &packs[..packs.len().min(DELETIONS_PER_ROUND)], keys).await;
-        let cleared = &mut parts.findings.lock().cleared;
-        cleared.retain(|id, _| image.orders.by_id(*id).is_some_and(|state| state.tier.is_none()));
-        for (id, keys) in plan.cleared.into_iter().filter(|(id, _)| outcome.is_ok() && self.points.has_job(*id)) {
-            cleared.entry(id).or_default().extend(keys);
+        let cleared_jobs = &mut parts.findings.lock().cleared_jobs;
+        cleared_jobs.retain(|id, _| image.orders.by_id(*id).is_some_and(|state| state.tier.is_none()));
+        for (id, keys) in plan.cleared_jobs.into_iter().filter(|(id, _)| outcome.is_ok() && self.points.has_job(*id)) {
+            cleared_jobs.entry(id).or_default().extend(keys);
         }
-        let has_more = packs.len() > DELETIONS_PER_ROUND || !plan.condemned.is_empty();
+        let has_more = packs.len() > DELETIONS_PER_ROUND || !plan.packs_to_purge.is_empty();
         outcome?.or(self.points.failure()).map_or(Ok(has_more), Err)
     }
 
-    fn plan(&mut self, parts: &TierParts, image: &ClusterImage) -> MaintainerPlan {
+    fn plan(&mut self, parts: &TierContext, image: &ClusterImage) -> MaintainerPlan {
         let now = parts.env.now();
         let delay = parts.delete_delay();
         let findings = parts.findings.lock();
-        let watched = image.tier.packs().filter(|(_, pack)| pack.live_bytes == 0).map(|(id, pack)| {
-            let known = self.watched.get(&id).filter(|(state, _)| *state == pack.state);
+        let state_since = image.tier.packs().filter(|(_, pack)| pack.live_bytes == 0).map(|(id, pack)| {
+            let known = self.state_since.get(&id).filter(|(state, _)| *state == pack.state);
             (id, known.copied().unwrap_or((pack.state, now)))
         });
-        self.watched = watched.collect();
+        self.state_since = state_since.collect();
         let open: Vec<&Job> = image.orders.open_in_tier().map(|state| &*state.order).collect();
         let newest_removal = open.iter().rfind(|job| removes_records(job)).map_or(0, |job| job.id);
         let mut plan = MaintainerPlan::default();
-        for (id, (state, since)) in &self.watched {
+        for (id, (state, since)) in &self.state_since {
             let age = now - *since;
             let is_awaited = image.tier.pack(*id).is_some_and(|it| it.order < newest_removal);
-            let limit = |time: Duration| if is_awaited { time.min(PUT_TIME) } else { time };
+            let limit = |time: Duration| if is_awaited { time.min(PUT_WAIT_MAX) } else { time };
             let is_early = sabotage::on(sabotage::PackDeletedEarly);
             let due = match state {
-                PackState::Begun => (age >= limit(BEGUN_MIN.min(BEGUN_ROUNDS * parts.interval()).max(2 * delay)))
-                    .then_some(&mut plan.overdue),
+                PackState::Begun => (age
+                    >= limit(UNCOMMITTED_AGE_MIN.min(UNCOMMITTED_ROUNDS * parts.interval()).max(2 * delay)))
+                .then_some(&mut plan.overdue),
                 // Its PUT may still be in flight, or an earlier history of the cluster may have committed it later.
                 PackState::Abandoned => (age >= limit(ABANDONED_DELAYS * delay)
-                    && (is_awaited || self.points.has_only_own_needs()))
+                    && (is_awaited || self.points.has_no_foreign_points()))
                 .then_some(&mut plan.expired),
-                _ if findings.condemned.contains(id) => (age >= delay.min(JOB_PAUSE)).then_some(&mut plan.condemned),
-                _ => (is_early || (age >= delay.min(parts.step_max()) && self.points.may_delete(*id)))
+                _ if findings.packs_to_purge.contains(id) => {
+                    (age >= delay.min(JOB_PAUSE)).then_some(&mut plan.packs_to_purge)
+                }
+                _ => (is_early || (age >= delay.min(parts.step_wait_max()) && self.points.may_delete(*id)))
                     .then_some(&mut plan.expired),
             };
             due.into_iter().for_each(|list| list.push(*id));
@@ -159,9 +163,9 @@ impl TierMaintainer {
         let job_of = |(id, pack): (PackId, &Pack)| findings.job_of(id, pack);
         let of_indexes = indexes_of(&image.tier).summaries().map(|(_, summary)| summary.order);
         let searched_to = image.tier.packs().map(job_of).chain(of_indexes).min().unwrap_or(u32::MAX);
-        let cleared = open.iter().filter(|job| !removes_records(job) || job.id <= searched_to);
-        let unreported = cleared.filter(|job| !findings.cleared.contains_key(&job.id));
-        plan.cleared = unreported.map(|job| (job.id, keys_retired_by(image, job))).collect();
+        let cleared_jobs = open.iter().filter(|job| !removes_records(job) || job.id <= searched_to);
+        let unreported = cleared_jobs.filter(|job| !findings.cleared_jobs.contains_key(&job.id));
+        plan.cleared_jobs = unreported.map(|job| (job.id, keys_retired_by(image, job))).collect();
         let oldest_open = open.first().map_or(u32::MAX, |job| job.id);
         let is_spent = |(id, key): &(u64, TierKey)| {
             let retired_below = image.orders.retired_below(key.topic);
@@ -169,7 +173,7 @@ impl TierMaintainer {
             (key.generation < retired_below && retired_below < oldest_open && !is_given_up(image, retired_below))
                 || self.points.may_destroy(*id)
         };
-        plan.spent_keys = image.tier.keys().filter(is_spent).map(|(id, _)| id).collect();
+        plan.obsolete_keys = image.tier.keys().filter(is_spent).map(|(id, _)| id).collect();
         plan
     }
 }
@@ -181,7 +185,7 @@ fn is_given_up(image: &ClusterImage, job: u32) -> bool {
 
 /// The keys that a job destroys once no matching pack remains.
 fn keys_retired_by(image: &ClusterImage, job: &Job) -> Vec<u64> {
-    let earlier = if job.kind.retires() { earlier_ids(&image.topics, &job.topic_name, job.topic) } else { Vec::new() };
+    let earlier = if job.kind.retires() { previous_ids(&image.topics, &job.topic_name, job.topic) } else { Vec::new() };
     let is_retired = |key: &TierKey| {
         let KafkaUuid(topic) = key.topic;
         match job.kind {
@@ -195,10 +199,10 @@ fn keys_retired_by(image: &ClusterImage, job: &Job) -> Vec<u64> {
 }
 
 /// Deletes packs and keys. A failure to delete a pack blocks nothing else, and is returned as `Ok(Some(_))`.
-async fn delete(parts: &TierParts, packs: &[PackId], keys: BTreeSet<u64>) -> Result<Option<TierError>, TierError> {
+async fn delete(parts: &TierContext, packs: &[PackId], keys: BTreeSet<u64>) -> Result<Option<TierError>, TierError> {
     let mut deleted = Vec::new();
     let mut failure = None;
-    for some in packs.chunks(DELETIONS_AT_ONCE) {
+    for some in packs.chunks(CONCURRENT_DELETIONS) {
         let outcomes = join_all(some.iter().map(|id| parts.packs().delete(*id))).await;
         deleted.extend(some.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_ok()).map(|(id, _)| *id));
         let is_unavailable = outcomes.iter().all(Result::is_err);

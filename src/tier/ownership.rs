@@ -13,17 +13,17 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::adoption::{AdoptionScope, adopt};
-use crate::tier_parts::TierParts;
+use crate::tier_parts::TierContext;
 use ottla_base::ids::{KafkaUuid, WallMillis};
-use ottla_base::phrases::time_span;
-use ottla_metadata::tier::{TierNote, TierOwner, TierStanding};
+use ottla_base::phrases::format_duration;
+use ottla_metadata::tier::{TierNote, TierOwner, TierOwnershipState};
 use ottla_metadata::{ClusterImage, ManifestChange, TierChange};
-use ottla_tier_format::{RestorePointName, TierError, TierWork};
+use ottla_tier_format::{RestorePointName, TierError, TierOperation};
 
 /// An owner is considered stopped if it has written no restore point for this many of its intervals, and for at least
-/// `SILENCE_MS_MIN`.
-const SILENT_INTERVALS: i64 = 3;
-const SILENCE_MS_MIN: i64 = 5000;
+/// `INACTIVITY_MIN_MS`.
+const INACTIVE_INTERVALS: i64 = 3;
+const INACTIVITY_MIN_MS: i64 = 5000;
 
 /// What the tier maintainer does next, given the owner recorded in the bucket.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -46,21 +46,21 @@ pub struct Ownership {
     /// The token of this tier maintainer's own claim.
     token: Option<KafkaUuid>,
     /// Since when it has seen no newer restore point than the adopted one.
-    silent_since: Option<Instant>,
+    inactive_since: Option<Instant>,
     /// When it last followed the manifest of another owner.
     followed: Option<Instant>,
 }
 
 /// Checks that a broker's bucket is the cluster's bucket, and that the cluster's metadata is not older than the bucket.
 #[derive(Default)]
-pub struct PlaceCheck {
+pub struct BucketIdentityCheck {
     /// The token of the claim for which the check last passed.
     checked: Option<KafkaUuid>,
 }
 
 impl Ownership {
     /// Ensures that this tier maintainer currently owns the prefix. Returns its generation.
-    pub async fn confirm(&mut self, parts: &TierParts) -> Result<i64, TierError> {
+    pub async fn confirm(&mut self, parts: &TierContext) -> Result<i64, TierError> {
         // Enough steps to adopt a manifest, complete an earlier tier maintainer's claim, and then make, complete and
         // confirm this one's claim.
         for _ in 0..6 {
@@ -69,13 +69,13 @@ impl Ownership {
             let before = image.tier.owner;
             let take_over = parts.config.load().broker().ottla_tier_take_over;
             let step = next_step(&before, found, self.token, take_over);
-            let standing = TierStanding::of(&image);
+            let standing = TierOwnershipState::of(&image);
             match (standing, step) {
                 _ if standing.awaits_manifest() && (found.0 > 0 || step == ClaimStep::TakeOver) => {
                     catch_up(parts, &image, found.0).await?;
                 }
-                (TierStanding::Adopted(point_ms), ClaimStep::Stop) if found.0 > 0 => {
-                    self.claim_if_silent(parts, &image, found, point_ms).await?;
+                (TierOwnershipState::Adopted(point_ms), ClaimStep::Stop) if found.0 > 0 => {
+                    self.claim_if_inactive(parts, &image, found, point_ms).await?;
                 }
                 (_, ClaimStep::Keep) => {
                     if before.previous != found.1 {
@@ -87,7 +87,7 @@ impl Ownership {
                     return Ok(found.0);
                 }
                 (_, ClaimStep::Create) => parts.packs().claim(before.generation, before.token).await?,
-                (_, ClaimStep::Claim) if is_past_state(parts, true).await? => {
+                (_, ClaimStep::Claim) if is_metadata_stale(parts, true).await? => {
                     // No object has this token, so from now on the cluster treats the bucket as having another owner.
                     let token = parts.env.random_uuid();
                     let after = TierOwner { token, previous: token, other: Some(found.0), ..before };
@@ -108,7 +108,7 @@ impl Ownership {
         ))
     }
 
-    fn next_claim(&mut self, parts: &TierParts, before: TierOwner, found: (i64, KafkaUuid)) -> TierOwner {
+    fn next_claim(&mut self, parts: &TierContext, before: TierOwner, found: (i64, KafkaUuid)) -> TierOwner {
         let token = *self.token.insert(parts.env.random_uuid());
         TierOwner {
             generation: before.generation.max(found.0).saturating_add(1),
@@ -120,7 +120,7 @@ impl Ownership {
 
     async fn take_over(
         &mut self,
-        parts: &TierParts,
+        parts: &TierContext,
         before: TierOwner,
         found: (i64, KafkaUuid),
     ) -> Result<(), TierError> {
@@ -128,7 +128,7 @@ impl Ownership {
             let after = TierOwner { other: Some(found.0), ..before };
             return parts.change(TierChange::Owner { before, after }).await.map(drop);
         }
-        if found.0 > 0 && !matches!(TierStanding::of(&parts.metadata.image()), TierStanding::Adopted(_)) {
+        if found.0 > 0 && !matches!(TierOwnershipState::of(&parts.metadata.image()), TierOwnershipState::Adopted(_)) {
             adopt(parts, AdoptionScope::OwnOffsets).await?;
         }
         self.start_history(parts, before, found).await
@@ -137,21 +137,21 @@ impl Ownership {
     /// Claims the prefix from another owner, whose restore points are then kept.
     async fn start_history(
         &mut self,
-        parts: &TierParts,
+        parts: &TierContext,
         before: TierOwner,
         found: (i64, KafkaUuid),
     ) -> Result<(), TierError> {
         let after = self.next_claim(parts, before, found);
-        parts.change_manifest(ManifestChange::Standing { before, after, standing: TierStanding::Owner }).await?;
+        parts.change_manifest(ManifestChange::Standing { before, after, standing: TierOwnershipState::Owner }).await?;
         tracing::info!(generation = after.generation, "this cluster has taken ownership of the tiered storage bucket");
         Ok(())
     }
 
     /// Called after the restore point of `point_ms` was adopted. Takes over the prefix once the writer of that point
     /// has been inactive for long enough, and gives up permanently if it writes another restore point.
-    async fn claim_if_silent(
+    async fn claim_if_inactive(
         &mut self,
-        parts: &TierParts,
+        parts: &TierContext,
         image: &ClusterImage,
         found: (i64, KafkaUuid),
         point_ms: WallMillis,
@@ -161,14 +161,14 @@ impl Ownership {
             tracing::warn!(
                 "tiered storage is now read-only for this cluster because another cluster is writing to the bucket"
             );
-            let standing = TierStanding::ReadOnly;
+            let standing = TierOwnershipState::ReadOnly;
             return parts.change_manifest(ManifestChange::Standing { before, after: before, standing }).await;
         }
         let interval_ms =
             TierNote::PointIntervalMs.get(image).unwrap_or(parts.restore_point_interval().as_millis() as i64);
-        let watched = parts.env.now() - *self.silent_since.get_or_insert(parts.env.now());
+        let watched = parts.env.now() - *self.inactive_since.get_or_insert(parts.env.now());
         let silent_ms = (parts.env.wall_ms() - point_ms).max(watched.as_millis() as i64);
-        let left_ms = interval_ms.saturating_mul(SILENT_INTERVALS).max(SILENCE_MS_MIN) - silent_ms;
+        let left_ms = interval_ms.saturating_mul(INACTIVE_INTERVALS).max(INACTIVITY_MIN_MS) - silent_ms;
         if left_ms <= 0 {
             return self.start_history(parts, before, found).await;
         }
@@ -176,7 +176,7 @@ impl Ownership {
             "uploads are paused for another {}. After a restore or recovery, Ottla waits to confirm that the original \
              cluster no longer writes to {}. If the original cluster is permanently lost, set ottla.tier.take.over={} \
              to skip the wait",
-            time_span(left_ms),
+            format_duration(left_ms),
             parts.tier.bucket(),
             found.0
         )))
@@ -186,14 +186,14 @@ impl Ownership {
     /// operator.
     async fn stay_read_only(
         &mut self,
-        parts: &TierParts,
+        parts: &TierContext,
         before: TierOwner,
         found: i64,
     ) -> Result<TierError, TierError> {
         if before.other != Some(found) {
             parts.change(TierChange::Owner { before, after: TierOwner { other: Some(found), ..before } }).await?;
         }
-        let reads_fail = parts.tier.meters().failures().iter().any(|(work, _)| *work == TierWork::Fetch);
+        let reads_fail = parts.tier.meters().failures().iter().any(|(work, _)| *work == TierOperation::Fetch);
         let pause =
             if reads_fail { Duration::ZERO } else { parts.delete_delay() / 2 }.max(parts.restore_point_interval());
         let has_manifest = before.generation > 0 && found >= before.generation;
@@ -207,17 +207,20 @@ impl Ownership {
     }
 }
 
-impl PlaceCheck {
+impl BucketIdentityCheck {
     /// False while the tier maintainer has not claimed the prefix, or is about to find out that the cluster may not
     /// claim it.
-    pub async fn allows_writes(&mut self, parts: &TierParts) -> Result<bool, TierError> {
+    pub async fn allows_writes(&mut self, parts: &TierContext) -> Result<bool, TierError> {
         let claim = parts.metadata.image().tier.owner;
         if let Some(other) = claim.other {
             return Err(TierError::Unavailable(format!(
                 "tiered storage is read-only because this cluster does not own the bucket (ownership record {other})"
             )));
         }
-        if self.checked != Some(claim.token) && has_claim(parts, &claim).await? && !is_past_state(parts, false).await? {
+        if self.checked != Some(claim.token)
+            && has_claim(parts, &claim).await?
+            && !is_metadata_stale(parts, false).await?
+        {
             self.checked = Some(claim.token);
         }
         Ok(self.checked == Some(claim.token))
@@ -225,27 +228,27 @@ impl PlaceCheck {
 }
 
 /// Adopts the newest manifest, or rebuilds it, and allows writes to tiered topics again.
-async fn catch_up(parts: &TierParts, image: &ClusterImage, found: i64) -> Result<(), TierError> {
+async fn catch_up(parts: &TierContext, image: &ClusterImage, found: i64) -> Result<(), TierError> {
     let before = image.tier.owner;
-    let standing = TierStanding::of(image);
+    let standing = TierOwnershipState::of(image);
     let scope = match standing {
-        TierStanding::Recovered(offset) => AdoptionScope::Everything { since: offset },
-        _ => AdoptionScope::Rebuild { extends: standing == TierStanding::Rebuilding(true) },
+        TierOwnershipState::Recovered(offset) => AdoptionScope::Everything { since: offset },
+        _ => AdoptionScope::Rebuild { extends: standing == TierOwnershipState::Rebuilding(true) },
     };
     let point_ms = if found > 0 { adopt(parts, scope).await? } else { 0 };
     // The manifest is now newer than that restore point, so following the owner must not revert to it.
     let noted_ms = TierNote::PointMs.get(image).unwrap_or(0).max(point_ms);
     parts.change_manifest(ManifestChange::Notes(vec![(TierNote::PointMs, noted_ms)])).await?;
     // After any other kind of rebuild, the next step renews the claim if it is still this cluster's.
-    let standing = if scope.extends() { TierStanding::Adopted(point_ms) } else { TierStanding::ReadOnly };
+    let standing = if scope.extends() { TierOwnershipState::Adopted(point_ms) } else { TierOwnershipState::ReadOnly };
     let after = TierOwner { other: Some(found), ..before };
     parts.change_manifest(ManifestChange::Standing { before, after, standing }).await
 }
 
 /// The name and the time of the newest restore point in the bucket. The time of a damaged one is 0.
-pub async fn newest_point(parts: &TierParts) -> Result<Option<(RestorePointName, WallMillis)>, TierError> {
+pub async fn newest_point(parts: &TierContext) -> Result<Option<(RestorePointName, WallMillis)>, TierError> {
     let Some(name) = parts.packs().restore_points().await?.pop() else { return Ok(None) };
-    match parts.packs().restore_point_head(name).await {
+    match parts.packs().restore_point_header(name).await {
         Err(TierError::Unreadable(_)) => Ok(Some((name, 0))),
         head => Ok(Some((name, head?.written_ms))),
     }
@@ -254,7 +257,7 @@ pub async fn newest_point(parts: &TierParts) -> Result<Option<(RestorePointName,
 /// True if the bucket has a restore point of this claim that is newer than this cluster's metadata. That means this
 /// cluster was copied from one that kept running, and may still be running. If `syncs` is false, this broker may simply
 /// be lagging.
-async fn is_past_state(parts: &TierParts, syncs: bool) -> Result<bool, TierError> {
+async fn is_metadata_stale(parts: &TierContext, syncs: bool) -> Result<bool, TierError> {
     let Some((name, written_ms)) = newest_point(parts).await? else { return Ok(false) };
     let is_later = || {
         let image = parts.metadata.image();
@@ -269,7 +272,7 @@ async fn is_past_state(parts: &TierParts, syncs: bool) -> Result<bool, TierError
 
 /// Fails unless this broker's bucket contains the manifest's claim, which shows that it is the bucket that the other
 /// brokers use. Returns false while the tier maintainer has not claimed it yet.
-async fn has_claim(parts: &TierParts, claim: &TierOwner) -> Result<bool, TierError> {
+async fn has_claim(parts: &TierContext, claim: &TierOwner) -> Result<bool, TierError> {
     let (generation, token) = parts.packs().owner().await?;
     if generation > 0 && token == claim.token {
         return Ok(true);
@@ -303,7 +306,7 @@ fn next_step(
     }
 }
 
-fn lost(parts: &TierParts, claimed: i64, found: i64) -> String {
+fn lost(parts: &TierContext, claimed: i64, found: i64) -> String {
     let place = parts.tier.bucket();
     let cause = match (found < claimed, claimed) {
         (true, _) => format!(

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use crate::tier_parts::TierParts;
+use crate::tier_parts::TierContext;
 use ottla_base::ids::TopicId;
 use ottla_encryption::DataKey;
 use ottla_metadata::tier::TierKey;
@@ -25,7 +25,7 @@ pub struct PackKeys {
 
 impl PackKeys {
     /// Updates the keys to match the image from which the next packs are built.
-    pub async fn follow(&mut self, parts: &TierParts, image: &ClusterImage) -> Result<(), TierError> {
+    pub async fn follow(&mut self, parts: &TierContext, image: &ClusterImage) -> Result<(), TierError> {
         if self.job != image.orders.latest() {
             let mut new = image.orders.iter().rev().take_while(|state| state.order.id > self.job);
             let keys = parts.packs().keys();
@@ -44,7 +44,7 @@ impl PackKeys {
     /// encrypted.
     pub async fn of(
         &mut self,
-        parts: &TierParts,
+        parts: &TierContext,
         image: &ClusterImage,
         topic: TopicId,
         was_encrypted: bool,
@@ -69,7 +69,7 @@ impl PackKeys {
     }
 }
 
-pub fn is_encrypted(parts: &TierParts, image: &ClusterImage, topic: TopicId) -> bool {
+pub fn is_encrypted(parts: &TierContext, image: &ClusterImage, topic: TopicId) -> bool {
     let Some(topic) = image.topics.by_id(topic) else { return false };
     parts.config.load().encrypts(&topic.name, &image.settings.of(ResourceKind::Topic, &topic.name))
 }

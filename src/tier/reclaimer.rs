@@ -13,18 +13,18 @@ use tokio::time::Instant;
 
 use crate::indexer::Indexer;
 use crate::key_audit::restore_lost_keys;
-use crate::ownership::PlaceCheck;
+use crate::ownership::BucketIdentityCheck;
 use crate::pack_keys::is_encrypted;
-use crate::rewrite_plan::{RunGroup, packs_with_garbage, plain_packs, run_limits, runs_of, small_runs};
+use crate::rewrite_plan::{RunGroup, packs_with_garbage, plaintext_packs, run_limits, runs_of, small_runs};
 use crate::rewriter::{Rewriter, RewrittenPack};
 use crate::search::PackSearch;
-use crate::tally::JobTally;
-use crate::tier_parts::{TierParts, has_indexes};
+use crate::tally::TierJobCounts;
+use crate::tier_parts::{TierContext, has_indexes};
 use ottla_base::ids::WallMillis;
-use ottla_base::phrases::time_span;
+use ottla_base::phrases::format_duration;
 use ottla_metadata::tier::{Pack, PackId, PackState, TierNote, indexes_of};
 use ottla_metadata::{ClusterImage, ManifestChange};
-use ottla_tier_format::{TierError, TierWork};
+use ottla_tier_format::{TierError, TierOperation};
 
 /// The number of delete delays that pass before a half-dead pack is rewritten.
 const HALF_DEAD_DELAYS: u32 = 6;
@@ -38,16 +38,16 @@ const OVERDUE_MIN: Duration = Duration::from_secs(3600);
 /// A broker's reclamation state between rounds. A restarted broker can start without it.
 #[derive(Default)]
 pub struct Reclaimer {
-    place: PlaceCheck,
+    place: BucketIdentityCheck,
     rewriter: Rewriter,
     indexer: Indexer,
     /// Since when each pack in the image has had dead bytes; `None` before the first round.
     garbage: Option<BTreeMap<PackId, WallMillis>>,
     /// Packs that are rewritten for another reason: they hold plaintext runs of an encrypted topic, or prevent runs
     /// from moving into an index.
-    unwanted: BTreeSet<PackId>,
+    packs_to_rewrite: BTreeSet<PackId>,
     /// When small runs and lost keys were last looked for.
-    surveyed: Option<Instant>,
+    last_scan: Option<Instant>,
     /// The last round rewrote packs, and may have left more to merge.
     has_rewritten: bool,
     lost_key: Option<TierError>,
@@ -55,33 +55,33 @@ pub struct Reclaimer {
 
 impl Reclaimer {
     /// Runs one reclamation round. Returns the pause before the next one.
-    pub async fn round(&mut self, parts: &TierParts) -> Duration {
+    pub async fn round(&mut self, parts: &TierContext) -> Duration {
         let image = parts.metadata.image();
         if !parts.is_registered(&image) || image.tier.owner.other.is_some() {
             *self = Reclaimer::default();
-            parts.note(TierWork::Rewrite, &Ok(()));
+            parts.note(TierOperation::Rewrite, &Ok(()));
             return parts.pause(&image);
         }
         let outcome = self.reclaim(parts, &image).await;
         let has_more = outcome == Ok(true);
         let lasting = self.lost_key.as_ref().or(self.rewriter.unreadable.values().next()).cloned();
         let lasting = lasting.or_else(|| self.overdue(parts, &image));
-        parts.note(TierWork::Rewrite, &outcome.and(self.rewriter.skipped.take().or(lasting).map_or(Ok(()), Err)));
+        parts.note(TierOperation::Rewrite, &outcome.and(self.rewriter.skipped.take().or(lasting).map_or(Ok(()), Err)));
         if has_more { Duration::ZERO } else { parts.pause(&image) }
     }
 
     /// Returns true if it made progress, in which case more work may be due immediately.
-    async fn reclaim(&mut self, parts: &TierParts, image: &ClusterImage) -> Result<bool, TierError> {
+    async fn reclaim(&mut self, parts: &TierContext, image: &ClusterImage) -> Result<bool, TierError> {
         self.watch(parts, image);
         if image.tier.owner.generation == 0 || !self.place.allows_writes(parts).await? {
             return Ok(false);
         }
         self.rewriter.keys.follow(parts, image).await?;
-        let is_survey = self.surveyed.is_none_or(|then| parts.env.now() >= then + parts.restore_point_interval());
+        let is_survey = self.last_scan.is_none_or(|then| parts.env.now() >= then + parts.restore_point_interval());
         if is_survey {
             self.rewriter.unreadable.clear();
             self.lost_key = restore_lost_keys(parts).await?;
-            self.surveyed = Some(parts.env.now());
+            self.last_scan = Some(parts.env.now());
         }
         let search = PackSearch::of(image);
         let searched = self.search(parts, image, search.as_ref()).await;
@@ -91,12 +91,12 @@ impl Reclaimer {
         let visited = self.indexer.visit_next(parts, &mut self.rewriter).await;
         let garbage = self.garbage.get_or_insert_default();
         let (has_filled, blockers) = self.indexer.fill(parts, garbage).await?;
-        self.unwanted.extend(blockers);
+        self.packs_to_rewrite.extend(blockers);
         Ok(searched? | rewritten? | visited? | has_filled)
     }
 
     /// Returns an error once deleted records have stayed in the bucket for longer than the configured limit.
-    fn overdue(&self, parts: &TierParts, image: &ClusterImage) -> Option<TierError> {
+    fn overdue(&self, parts: &TierContext, image: &ClusterImage) -> Option<TierError> {
         let in_indexes = indexes_of(&image.tier).summaries().filter_map(|(_, summary)| summary.garbage_since_ms);
         let in_image = self.garbage.iter().flatten().map(|(_, since_ms)| *since_ms);
         let age_ms = parts.env.wall_ms() - in_indexes.chain(in_image).chain(self.indexer.paused_since_ms).min()?;
@@ -104,24 +104,24 @@ impl Reclaimer {
             TierError::Unavailable(format!(
                 "deleted records have remained in the bucket for {}, which exceeds ottla.reclaim.delay.max.ms. Removal \
                  of these records is still in progress",
-                time_span(age_ms)
+                format_duration(age_ms)
             ))
         })
     }
 
     /// Records which packs have dead bytes, and since when.
-    fn watch(&mut self, parts: &TierParts, image: &ClusterImage) {
+    fn watch(&mut self, parts: &TierContext, image: &ClusterImage) {
         let now_ms = parts.env.wall_ms();
         let noted_ms = TierNote::GarbageSinceMs.get(image).map_or(now_ms, |since_ms| since_ms.min(now_ms));
         let since =
             |id| self.garbage.as_ref().map_or(noted_ms, |known| known.get(&id).map_or(now_ms, |ms| now_ms.min(*ms)));
         let garbage: BTreeMap<_, _> = packs_with_garbage(image).into_iter().map(|id| (id, since(id))).collect();
-        self.unwanted.retain(|id| image.tier.pack(*id).is_some_and(|pack| pack.live_bytes > 0));
+        self.packs_to_rewrite.retain(|id| image.tier.pack(*id).is_some_and(|pack| pack.live_bytes > 0));
         let findings = &mut *parts.findings.lock();
         findings.garbage_since_ms = Some(garbage.values().copied().min().unwrap_or(now_ms));
         findings.searched.retain(|id, _| image.tier.pack(*id).is_some());
-        findings.condemned.retain(|id| image.tier.pack(*id).is_some());
-        findings.untallied.retain(|id, _| image.orders.by_id(*id).is_some_and(|state| state.tier.is_none()));
+        findings.packs_to_purge.retain(|id| image.tier.pack(*id).is_some());
+        findings.unreported_counts.retain(|id, _| image.orders.by_id(*id).is_some_and(|state| state.tier.is_none()));
         self.garbage = Some(garbage);
     }
 
@@ -129,7 +129,7 @@ impl Reclaimer {
     /// maintainer.
     async fn search(
         &mut self,
-        parts: &TierParts,
+        parts: &TierContext,
         image: &ClusterImage,
         search: Option<&PackSearch>,
     ) -> Result<bool, TierError> {
@@ -141,7 +141,7 @@ impl Reclaimer {
             let findings = parts.findings.lock();
             let committed = image.tier.packs().filter(|(id, pack)| {
                 let is_mine = if pack.is_dead() { is_maintainer } else { is_mine(id.0) };
-                pack.state == PackState::Committed && is_mine && !findings.condemned.contains(id)
+                pack.state == PackState::Committed && is_mine && !findings.packs_to_purge.contains(id)
             });
             committed
                 .map(|(id, pack)| (findings.job_of(id, pack), id, *pack))
@@ -151,16 +151,16 @@ impl Reclaimer {
         waiting.sort_unstable_by_key(|(job, id, _)| (*job, *id));
         let mut clean = Vec::new();
         let mut matches = 0;
-        let mut tally = JobTally::default();
+        let mut tally = TierJobCounts::default();
         let mut failure = None;
         for (job, id, pack) in waiting {
-            if !search.concerns(job, pack.topics, pack.topics != 0 && pack.live_bytes < pack.bytes) {
+            if !search.needs_search(job, pack.topics, pack.topics != 0 && pack.live_bytes < pack.bytes) {
                 clean.push((id, search.latest));
             } else if failure.is_none() && matches < MATCHES_MAX && parts.env.now() < deadline {
                 match search.has_match(parts, id, job, pack.bytes).await {
                     Ok(false) => clean.push((id, search.latest)),
                     Ok(true) => {
-                        parts.findings.lock().condemned.insert(id);
+                        parts.findings.lock().packs_to_purge.insert(id);
                         matches += usize::from(!pack.is_dead());
                         tally.add_pack(search, job, if pack.is_dead() { 0 } else { pack.topics });
                     }
@@ -178,12 +178,12 @@ impl Reclaimer {
     }
 
     /// The runs to rewrite, the most urgent first.
-    fn plan(&mut self, parts: &TierParts, image: &ClusterImage, is_survey: bool) -> Vec<RunGroup> {
+    fn plan(&mut self, parts: &TierContext, image: &ClusterImage, is_survey: bool) -> Vec<RunGroup> {
         let is_maintainer = parts.is_maintainer(image);
         let is_mine = parts.share(image);
         let now_ms = parts.env.wall_ms();
         if is_maintainer && parts.packs().keys().root().is_some() {
-            self.unwanted.extend(plain_packs(&image.tier, |topic| is_encrypted(parts, image, topic)));
+            self.packs_to_rewrite.extend(plaintext_packs(&image.tier, |topic| is_encrypted(parts, image, topic)));
         }
         let age_max = parts.garbage_age_max();
         let half_dead_age = HALF_DEAD_DELAYS * parts.delete_delay();
@@ -192,14 +192,14 @@ impl Reclaimer {
             let age = Duration::from_millis((now_ms - **since_ms).max(0) as u64);
             is_mine(id.0) && (age >= age_max || (is_half_dead && age >= half_dead_age))
         };
-        let condemned = parts.findings.lock().condemned.clone();
+        let packs_to_purge = parts.findings.lock().packs_to_purge.clone();
         let due = self.garbage.iter().flatten().filter(is_due).map(|(id, _)| id);
-        let moved: BTreeSet<PackId> = due.chain(&condemned).chain(&self.unwanted).copied().collect();
+        let moved: BTreeSet<PackId> = due.chain(&packs_to_purge).chain(&self.packs_to_rewrite).copied().collect();
         let mut groups = runs_of(&image.tier, &moved);
         groups.sort_by_cached_key(|(_, runs)| {
             let id = runs[0].pack;
             let job = image.tier.pack(runs[0].pack).map_or(0, |pack| pack.order);
-            (!condemned.contains(&id), job, id, runs[0].position)
+            (!packs_to_purge.contains(&id), job, id, runs[0].position)
         });
         if is_maintainer && (is_survey || self.has_rewritten) {
             let is_free = |(_, runs): &RunGroup| runs.iter().all(|run| !moved.contains(&run.pack));
@@ -213,19 +213,19 @@ impl Reclaimer {
     /// Rewrites as many of the first `groups` as fit into a few packs. Returns true if a run was replaced.
     async fn rewrite(
         &mut self,
-        parts: &TierParts,
+        parts: &TierContext,
         image: &ClusterImage,
         groups: Vec<RunGroup>,
     ) -> Result<bool, TierError> {
         let mut has_progress = false;
         for groups in self.rewriter.divide(parts, image, groups) {
-            let Some(RewrittenPack { shipment, rewrites }) = self.rewriter.write_pack(parts, image, &groups).await?
+            let Some(RewrittenPack { in_flight, rewrites }) = self.rewriter.write_pack(parts, image, &groups).await?
             else {
                 continue;
             };
             let (rewrites, removals): (Vec<_>, Vec<_>) = rewrites.into_iter().unzip();
-            let taken = shipment.commit(parts, Vec::new(), rewrites).await?;
-            let mut tally = JobTally::default();
+            let taken = in_flight.commit(parts, Vec::new(), rewrites).await?;
+            let mut tally = TierJobCounts::default();
             removals.iter().zip(&taken).filter(|(_, is_taken)| **is_taken).for_each(|(it, _)| tally.add_records(it));
             tally.submit(parts).await;
             has_progress |= taken.contains(&true);

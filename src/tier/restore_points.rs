@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::tier_parts::{TierParts, has_indexes};
+use crate::tier_parts::{TierContext, has_indexes};
 use ottla_base::ids::WallMillis;
 use ottla_config::broker_row;
 use ottla_metadata::gate::capabilities::Capability;
@@ -22,15 +22,15 @@ use ottla_tier_format::{RestorePoint, RestorePointName, TierError};
 
 /// The retention period is divided into this many intervals. The first restore point of each is kept, in addition to
 /// the newest few.
-const KEPT_PARTS: i64 = 12;
-const NEWEST_KEPT: usize = 3;
+const RETENTION_INTERVALS: i64 = 12;
+const NEWEST_RETAINED: usize = 3;
 /// Pruning stops after this many failed deletions. Restore points are deleted oldest first, so if a bucket retention
 /// policy protects these, it also protects the rest.
 const FAILED_DELETIONS_MAX: usize = 3;
 
 /// What a restore point does not need.
 #[derive(Default)]
-struct Unneeded {
+struct UnreferencedObjects {
     packs: BTreeSet<PackId>,
     /// The keys of deleted topics.
     keys: BTreeSet<u64>,
@@ -41,12 +41,12 @@ struct Unneeded {
 pub struct RestorePoints {
     written_ms: BTreeMap<RestorePointName, WallMillis>,
     /// What this history's restore points do not need, as far as it is known. It is always known for the oldest one.
-    unneeded: BTreeMap<RestorePointName, Unneeded>,
+    unreferenced: BTreeMap<RestorePointName, UnreferencedObjects>,
     /// When the newest restore point was written, its name, and its newest job. `None` until the other fields are
     /// valid.
     newest: Option<(Instant, RestorePointName, u32)>,
     /// True if a restore point of another history is within the retention period.
-    has_young_foreign: bool,
+    has_retained_foreign: bool,
     /// The last replacement of all points.
     replacement: Option<PointReplacement>,
     /// Why an expired or replaced restore point could not be deleted.
@@ -55,7 +55,7 @@ pub struct RestorePoints {
 
 /// The objects that jobs need deleted, which requires deleting every earlier restore point first.
 #[derive(Default)]
-pub struct JobNeeds {
+pub struct RequiredDeletions {
     pub packs: BTreeSet<PackId>,
     /// The jobs that destroy keys.
     pub jobs: BTreeSet<u32>,
@@ -64,12 +64,12 @@ pub struct JobNeeds {
 /// A restore point that replaces all earlier ones. If one of those reappears through a late PUT, it is deleted again.
 struct PointReplacement {
     point: RestorePointName,
-    needs: JobNeeds,
+    needs: RequiredDeletions,
 }
 
 impl RestorePoints {
     /// True if the newest restore point is too old, belongs to another claim, or lacks a job.
-    pub fn is_due(&self, parts: &TierParts, image: &ClusterImage) -> bool {
+    pub fn is_due(&self, parts: &TierContext, image: &ClusterImage) -> bool {
         self.newest.is_none_or(|(then, name, job)| {
             parts.env.now() >= then + parts.restore_point_interval()
                 || name.generation != image.tier.owner.generation
@@ -89,17 +89,17 @@ impl RestorePoints {
 
     /// True if no point that is within the retention needs the dead pack.
     pub fn may_delete(&self, pack: PackId) -> bool {
-        self.has_released(pack) && !self.has_young_foreign
+        self.has_released(pack) && !self.has_retained_foreign
     }
 
     /// True if it is known that no point of another history is within the retention.
-    pub fn has_only_own_needs(&self) -> bool {
-        self.newest.is_some() && !self.has_young_foreign
+    pub fn has_no_foreign_points(&self) -> bool {
+        self.newest.is_some() && !self.has_retained_foreign
     }
 
     /// True if no restore point within the retention period needs this key of a deleted topic.
     pub fn may_destroy(&self, key: u64) -> bool {
-        self.oldest().is_some_and(|oldest| oldest.keys.contains(&key)) && !self.has_young_foreign
+        self.oldest().is_some_and(|oldest| oldest.keys.contains(&key)) && !self.has_retained_foreign
     }
 
     /// Why the bucket still has a restore point that should have been deleted.
@@ -109,7 +109,12 @@ impl RestorePoints {
 
     /// Replaces all restore points with one that depends on none of `needs`. Returns false while an earlier restore
     /// point cannot be deleted.
-    pub async fn replace(&mut self, parts: &TierParts, generation: i64, needs: JobNeeds) -> Result<bool, TierError> {
+    pub async fn replace(
+        &mut self,
+        parts: &TierContext,
+        generation: i64,
+        needs: RequiredDeletions,
+    ) -> Result<bool, TierError> {
         let covers =
             |it: &PointReplacement| needs.packs.is_subset(&it.needs.packs) && needs.jobs.is_subset(&it.needs.jobs);
         let image = parts.metadata.image();
@@ -120,20 +125,20 @@ impl RestorePoints {
         } else if let Some((_, newest, _)) = self.newest {
             self.prune(parts, &image, newest).await?;
         }
-        let oldest = self.unneeded.keys().next();
+        let oldest = self.unreferenced.keys().next();
         Ok(self.replacement.as_ref().zip(oldest).is_some_and(|(replacement, oldest)| *oldest >= replacement.point))
     }
 
     /// Writes a point, and deletes those of this history that have expired.
-    pub async fn write(&mut self, parts: &TierParts, generation: i64) -> Result<(), TierError> {
+    pub async fn write(&mut self, parts: &TierContext, generation: i64) -> Result<(), TierError> {
         self.write_point(parts, generation, None).await
     }
 
     async fn write_point(
         &mut self,
-        parts: &TierParts,
+        parts: &TierContext,
         generation: i64,
-        needs: Option<JobNeeds>,
+        needs: Option<RequiredDeletions>,
     ) -> Result<(), TierError> {
         self.newest = None;
         let (written_ms, image) = announce(parts).await?;
@@ -144,12 +149,12 @@ impl RestorePoints {
         }
         let packs = parts.packs().clone();
         let name = RestorePointName { generation, offset: image.index.next_offset };
-        let point = RestorePoint { written_ms, image: storable(parts, &image)? };
+        let point = RestorePoint { written_ms, image: storable_image(parts, &image)? };
         let bytes = parts.env.blocking(move || packs.encode_restore_point(&point)).await;
         parts.packs().put_restore_point(name, bytes).await?;
         parts.tier.meters().note_restore_point(parts.env.wall_ms());
         self.written_ms.insert(name, written_ms);
-        self.unneeded.insert(name, Unneeded::of(&image));
+        self.unreferenced.insert(name, UnreferencedObjects::of(&image));
         self.replacement = needs.map(|needs| PointReplacement { point: name, needs }).or(self.replacement.take());
         self.read_times(parts).await?;
         self.prune(parts, &image, name).await?;
@@ -160,7 +165,7 @@ impl RestorePoints {
     /// Deletes this history's restore points that precede `newest` and are not retained, as far as the bucket allows.
     async fn prune(
         &mut self,
-        parts: &TierParts,
+        parts: &TierContext,
         image: &ClusterImage,
         newest: RestorePointName,
     ) -> Result<(), TierError> {
@@ -170,10 +175,10 @@ impl RestorePoints {
         let is_young = |written_ms: WallMillis| u128::from(now_ms.abs_diff(written_ms)) < retention.as_millis();
         let (own, foreign): (Vec<_>, Vec<_>) =
             self.written_ms.iter().map(|(name, ms)| (*name, *ms)).partition(|(it, _)| it.generation >= first);
-        self.has_young_foreign = foreign.iter().any(|(_, ms)| is_young(*ms));
+        self.has_retained_foreign = foreign.iter().any(|(_, ms)| is_young(*ms));
         let older: Vec<_> = own.into_iter().filter(|(other, _)| *other < newest).collect();
         let replaced = older.partition_point(|(name, _)| self.replacement.as_ref().is_some_and(|it| *name < it.point));
-        let kept = kept_points(&older[replaced..], now_ms, retention);
+        let kept = retained_points(&older[replaced..], now_ms, retention);
         let mut failures = 0;
         self.failure = None;
         for (index, (name, written_ms)) in older.iter().enumerate().filter(|(_, (name, _))| !kept.contains(name)) {
@@ -191,29 +196,29 @@ impl RestorePoints {
             }
         }
         let oldest = older.iter().map(|(name, _)| *name).find(|name| self.written_ms.contains_key(name));
-        if let Some(oldest) = oldest.filter(|oldest| !self.unneeded.contains_key(oldest)) {
-            let unneeded = match parts.packs().read_restore_point(oldest).await {
-                Ok(point) => Unneeded::of(&point.image),
+        if let Some(oldest) = oldest.filter(|oldest| !self.unreferenced.contains_key(oldest)) {
+            let unreferenced = match parts.packs().read_restore_point(oldest).await {
+                Ok(point) => UnreferencedObjects::of(&point.image),
                 Err(failure @ TierError::Unavailable(_)) => return Err(failure),
-                Err(_) => Unneeded::default(),
+                Err(_) => UnreferencedObjects::default(),
             };
-            self.unneeded.insert(oldest, unneeded);
+            self.unreferenced.insert(oldest, unreferenced);
         }
-        self.unneeded.retain(|name, _| kept.contains(name) || *name == newest || Some(*name) == oldest);
+        self.unreferenced.retain(|name, _| kept.contains(name) || *name == newest || Some(*name) == oldest);
         Ok(())
     }
 
-    fn oldest(&self) -> Option<&Unneeded> {
-        self.unneeded.values().next().filter(|_| self.newest.is_some())
+    fn oldest(&self) -> Option<&UnreferencedObjects> {
+        self.unreferenced.values().next().filter(|_| self.newest.is_some())
     }
 
     /// Reads the write times of the restore points in the bucket. One whose head cannot be read is treated as very old.
-    async fn read_times(&mut self, parts: &TierParts) -> Result<(), TierError> {
+    async fn read_times(&mut self, parts: &TierContext) -> Result<(), TierError> {
         let listed = parts.packs().restore_points().await?;
         self.written_ms.retain(|name, _| listed.contains(name));
         let new: Vec<_> = listed.into_iter().filter(|name| !self.written_ms.contains_key(name)).collect();
         for name in new {
-            match parts.packs().restore_point_head(name).await {
+            match parts.packs().restore_point_header(name).await {
                 Err(failure @ TierError::Unavailable(_)) => return Err(failure),
                 head => self.written_ms.insert(name, head.map_or(0, |head| head.written_ms)),
             };
@@ -222,17 +227,17 @@ impl RestorePoints {
     }
 }
 
-impl Unneeded {
-    fn of(image: &ClusterImage) -> Unneeded {
+impl UnreferencedObjects {
+    fn of(image: &ClusterImage) -> UnreferencedObjects {
         let packs = image.tier.packs().filter(|(_, pack)| pack.is_dead()).map(|(id, _)| id).collect();
         let keys = image.tier.keys().filter(|(_, key)| image.topics.by_id(key.topic).is_none()).map(|(id, _)| id);
-        Unneeded { packs, keys: keys.collect() }
+        UnreferencedObjects { packs, keys: keys.collect() }
     }
 }
 
 /// Records in the metadata that a restore point is about to be written, so that a cluster copied from an earlier state
 /// can detect that it is outdated. Returns the time and the image for the restore point.
-async fn announce(parts: &TierParts) -> Result<(WallMillis, Arc<ClusterImage>), TierError> {
+async fn announce(parts: &TierContext) -> Result<(WallMillis, Arc<ClusterImage>), TierError> {
     let image = parts.metadata.image();
     let now_ms = parts.env.wall_ms();
     if !has_indexes(&image) {
@@ -251,7 +256,7 @@ async fn announce(parts: &TierParts) -> Result<(WallMillis, Arc<ClusterImage>), 
 
 /// Returns `image` in the form in which it may be stored. Without a root key, a restore point is not encrypted, so
 /// passwords are left out.
-fn storable(parts: &TierParts, image: &ClusterImage) -> Result<ClusterImage, TierError> {
+fn storable_image(parts: &TierContext, image: &ClusterImage) -> Result<ClusterImage, TierError> {
     if parts.packs().keys().root().is_some() {
         return Ok(image.clone());
     }
@@ -274,15 +279,15 @@ fn storable(parts: &TierParts, image: &ClusterImage) -> Result<ClusterImage, Tie
 }
 
 /// The restore points to retain among `older`, which is in ascending order.
-fn kept_points(
+fn retained_points(
     older: &[(RestorePointName, WallMillis)],
     now_ms: WallMillis,
     retention: Duration,
 ) -> Vec<RestorePointName> {
     let retention_ms = i64::try_from(retention.as_millis()).unwrap_or(i64::MAX);
     let young: Vec<_> = older.iter().filter(|(_, ms)| now_ms.abs_diff(*ms) < retention_ms as u64).collect();
-    let part = |index: usize| young[index].1 / (retention_ms / KEPT_PARTS).max(1);
-    let stays = |index: &usize| *index == 0 || index + NEWEST_KEPT > young.len() || part(index - 1) != part(*index);
+    let part = |index: usize| young[index].1 / (retention_ms / RETENTION_INTERVALS).max(1);
+    let stays = |index: &usize| *index == 0 || index + NEWEST_RETAINED > young.len() || part(index - 1) != part(*index);
     (0..young.len()).filter(stays).map(|index| young[index].0).collect()
 }
 
@@ -295,13 +300,13 @@ mod tests {
         let mut points = Vec::new();
         let hour_ms = 3_600_000;
         for now_ms in (0..48 * hour_ms).step_by(300_000) {
-            let kept = kept_points(&points, now_ms, Duration::from_secs(8 * 3600));
+            let kept = retained_points(&points, now_ms, Duration::from_secs(8 * 3600));
             points.retain(|(name, _)| kept.contains(name));
             points.push((RestorePointName { generation: 1, offset: now_ms }, now_ms));
             let age_ms = now_ms - points[0].1;
             assert!(points.len() <= 16 && age_ms < 8 * hour_ms, "{points:?}");
             assert!(age_ms >= now_ms.min(7 * hour_ms), "{points:?}");
         }
-        assert_eq!(kept_points(&points, 48 * hour_ms, Duration::ZERO), []);
+        assert_eq!(retained_points(&points, 48 * hour_ms, Duration::ZERO), []);
     }
 }

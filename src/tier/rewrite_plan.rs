@@ -19,17 +19,17 @@ const MERGED_BYTES_MAX: u64 = 16 << 20;
 pub type RunGroup = (RemoteId, Vec<Run>);
 
 /// True if a run has records that are not encrypted.
-pub fn is_plain(run: &Run) -> bool {
+pub fn is_plaintext(run: &Run) -> bool {
     run.key == 0 && run.pack != MISSING_PACK
 }
 
 /// The packs with plaintext runs of encrypted topics and, while there are any, the packs whose dead bytes may be such
 /// runs.
-pub fn plain_packs(manifest: &TierManifest, mut is_encrypted: impl FnMut(TopicId) -> bool) -> BTreeSet<PackId> {
+pub fn plaintext_packs(manifest: &TierManifest, mut is_encrypted: impl FnMut(TopicId) -> bool) -> BTreeSet<PackId> {
     let mut packs = BTreeSet::new();
     let mut topics = BTreeSet::new();
     for ((_, id), log) in manifest.logs() {
-        let mut plain = log.runs.iter().filter(|run| is_plain(run)).peekable();
+        let mut plain = log.runs.iter().filter(|run| is_plaintext(run)).peekable();
         if plain.peek().is_some() && is_encrypted(id.topic) {
             packs.extend(plain.map(|run| run.pack));
             topics.insert(id.topic);

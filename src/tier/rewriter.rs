@@ -13,8 +13,8 @@ use futures_util::{FutureExt, StreamExt, stream};
 use crate::pack_keys::PackKeys;
 use crate::rewrite_plan::{RunGroup, lifetime_class};
 use crate::search::neighbours;
-use crate::shipping::Shipment;
-use crate::tier_parts::{TierParts, has_indexes};
+use crate::shipping::InFlightPack;
+use crate::tier_parts::{TierContext, has_indexes};
 use ottla_base::env::BoxFuture;
 use ottla_metadata::jobs::erasures_in_tier;
 use ottla_metadata::tier::{PackId, RemoteKind, Run};
@@ -24,7 +24,7 @@ use ottla_tier_format::{PACK_BYTES, PackWriter, RunPlan, RunWriter, TierError, W
 
 const PACKS_PER_ROUND: usize = 8;
 const GROUPS_PER_PACK: usize = 5000;
-const GROUPS_AT_ONCE: usize = 16;
+const CONCURRENT_GROUPS: usize = 16;
 /// After this many consecutive failed reads, the bucket is considered unavailable.
 const FAILURES_MAX: usize = 4;
 
@@ -45,15 +45,15 @@ pub struct Rewriter {
 
 /// A pack of rewritten runs whose PUT is under way, with the records that were removed from each run.
 pub struct RewrittenPack {
-    pub shipment: Shipment,
+    pub in_flight: InFlightPack,
     pub rewrites: Vec<(RunRewrite, RemovedRecords)>,
 }
 
 impl Rewriter {
     /// Divides the first of `groups` among a few new packs. Each gets runs that will be deleted at about the same time.
-    pub fn divide(&self, parts: &TierParts, image: &ClusterImage, mut groups: Vec<RunGroup>) -> Vec<Vec<RunGroup>> {
+    pub fn divide(&self, parts: &TierContext, image: &ClusterImage, mut groups: Vec<RunGroup>) -> Vec<Vec<RunGroup>> {
         groups.retain(|(_, runs)| !self.unreadable.contains_key(&(runs[0].pack, runs[0].position)));
-        groups.truncate(fitting(&groups, PACKS_PER_ROUND));
+        groups.truncate(fitting_group_count(&groups, PACKS_PER_ROUND));
         let mut classes = BTreeMap::<_, Vec<RunGroup>>::new();
         let mut lifetimes = BTreeMap::new();
         for group in groups {
@@ -65,7 +65,7 @@ impl Rewriter {
         let mut packs = Vec::new();
         for mut class in classes.into_values() {
             while !class.is_empty() {
-                packs.push(class.drain(..fitting(&class, 1)).collect());
+                packs.push(class.drain(..fitting_group_count(&class, 1)).collect());
             }
         }
         packs
@@ -74,13 +74,13 @@ impl Rewriter {
     /// Starts a pack with those of `groups` that can be read; `None` if there is none.
     pub async fn write_pack(
         &mut self,
-        parts: &TierParts,
+        parts: &TierContext,
         image: &ClusterImage,
         groups: &[RunGroup],
     ) -> Result<Option<RewrittenPack>, TierError> {
         let mut pack = PackWriter::new(parts.env.random_uuid());
         let mut reads = Vec::new();
-        for ((remote, runs), read) in groups.iter().zip(shared_reads(parts, groups)) {
+        for ((remote, runs), read) in groups.iter().zip(coalesced_reads(parts, groups)) {
             let key = self.keys.of(parts, image, remote.1.topic, runs.iter().any(|run| run.key != 0)).await;
             if let Err(failure @ TierError::Unavailable(_)) = key {
                 return Err(failure);
@@ -93,7 +93,7 @@ impl Rewriter {
             let job = image.orders.latest();
             reads.push(copy(parts, image, key.map(|key| RunPlan { pack, id, from, job, key, now_ms }), runs, read));
         }
-        let mut copies = stream::iter(reads).buffered(GROUPS_AT_ONCE);
+        let mut copies = stream::iter(reads).buffered(CONCURRENT_GROUPS);
         let mut rewrites = Vec::new();
         let mut failures = 0;
         for (id, runs) in groups {
@@ -119,12 +119,12 @@ impl Rewriter {
         if rewrites.is_empty() {
             return self.skipped.take().map_or(Ok(None), Err);
         }
-        Ok(Some(RewrittenPack { shipment: Shipment::begin(parts, image, pack, &self.keys).await?, rewrites }))
+        Ok(Some(RewrittenPack { in_flight: InFlightPack::begin(parts, image, pack, &self.keys).await?, rewrites }))
     }
 }
 
 /// How many of the first `groups` fit into `packs` packs. The first group always fits.
-fn fitting(groups: &[RunGroup], packs: usize) -> usize {
+fn fitting_group_count(groups: &[RunGroup], packs: usize) -> usize {
     let mut bytes = 0;
     let fits = groups.iter().take(packs * GROUPS_PER_PACK).take_while(|(_, runs)| {
         bytes += runs.iter().map(|run| run.length as usize).sum::<usize>();
@@ -134,7 +134,7 @@ fn fitting(groups: &[RunGroup], packs: usize) -> usize {
 }
 
 /// For each group, the request that it shares with its neighbours in a pack, if it has any.
-fn shared_reads<'a>(parts: &'a TierParts, groups: &[RunGroup]) -> Vec<Option<CoalescedRead<'a>>> {
+fn coalesced_reads<'a>(parts: &'a TierContext, groups: &[RunGroup]) -> Vec<Option<CoalescedRead<'a>>> {
     let mut reads = Vec::with_capacity(groups.len());
     for of_pack in groups.chunk_by(|(_, one), (_, next)| one.len() + next.len() == 2 && one[0].pack == next[0].pack) {
         for together in neighbours(of_pack, |(_, runs)| &runs[0]) {
@@ -151,7 +151,7 @@ fn shared_reads<'a>(parts: &'a TierParts, groups: &[RunGroup]) -> Vec<Option<Coa
 
 /// Reads `runs` and rewrites them as one run. Fails if `plan` is an error because the key was unavailable.
 async fn copy(
-    parts: &TierParts,
+    parts: &TierContext,
     image: &ClusterImage,
     plan: Result<RunPlan, TierError>,
     runs: &[Run],

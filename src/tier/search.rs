@@ -8,23 +8,23 @@ use std::sync::Arc;
 
 use futures_util::{StreamExt, stream};
 
-use crate::tier_parts::TierParts;
+use crate::tier_parts::TierContext;
 use ottla_base::ids::{LeaderEpoch, Offset, TopicId, TopicIdPartition};
 use ottla_metadata::tier::{PackId, Run, topic_bit};
-use ottla_metadata::{ClusterImage, Job, deleted_names, earlier_ids};
+use ottla_metadata::{ClusterImage, Job, deleted_names, previous_ids};
 use ottla_records::{Erasure, Erasures};
-use ottla_tier_format::{TierError, read_unless_damaged};
+use ottla_tier_format::{TierError, read_with_retries};
 
 /// Runs are read with one request if the gap between them is at most `GAP_BYTES_MAX`, up to a total of
 /// `READ_BYTES_MAX`.
 const GAP_BYTES_MAX: u32 = 256 << 10;
 const READ_BYTES_MAX: u32 = 8 << 20;
-const READS_AT_ONCE: usize = 4;
+const CONCURRENT_READS: usize = 4;
 /// The name that an older release records for every deleted topic.
 const UNKNOWN_NAME: &str = "deleted";
 
 /// A run of a pack, and what is removed from it.
-type SuspectRun = (TopicIdPartition, Run, Erasures);
+type CandidateRun = (TopicIdPartition, Run, Erasures);
 
 /// The open jobs that remove records, as of one image.
 pub struct PackSearch {
@@ -48,7 +48,7 @@ impl PackSearch {
     }
 
     pub fn for_jobs<'a>(image: &ClusterImage, jobs: impl Iterator<Item = &'a Arc<Job>>) -> Option<PackSearch> {
-        let with_ids = |job: &Arc<Job>| (job.clone(), earlier_ids(&image.topics, &job.topic_name, job.topic));
+        let with_ids = |job: &Arc<Job>| (job.clone(), previous_ids(&image.topics, &job.topic_name, job.topic));
         let jobs: Vec<_> = jobs.filter(|job| removes_records(job)).map(with_ids).collect();
         (!jobs.is_empty()).then(|| {
             let deleted = deleted_names(&image.topics).filter(|(_, name)| *name != UNKNOWN_NAME).map(|(id, _)| id);
@@ -64,7 +64,7 @@ impl PackSearch {
 
     /// False if a pack or index that is clean up to `job`, and holds the topics in `topics`, is known to be clean
     /// without reading it.
-    pub fn concerns(&self, job: u32, topics: u64, has_garbage: bool) -> bool {
+    pub fn needs_search(&self, job: u32, topics: u64, has_garbage: bool) -> bool {
         self.later(job).any(|(it, _)| has_garbage || topics & topic_bit(it.topic) != 0)
     }
 
@@ -75,9 +75,9 @@ impl PackSearch {
     }
 
     /// True if the pack, whose runs take `bytes`, must be deleted. A pack that cannot be read must be deleted too.
-    pub async fn has_match(&self, parts: &TierParts, pack: PackId, job: u32, bytes: u32) -> Result<bool, TierError> {
+    pub async fn has_match(&self, parts: &TierContext, pack: PackId, job: u32, bytes: u32) -> Result<bool, TierError> {
         let search = || async { self.search(parts, parts.packs().table_after(pack, bytes).await?, job).await };
-        match read_unless_damaged(search).await {
+        match read_with_retries(search).await {
             Err(TierError::Missing(_) | TierError::Unreadable(_)) => Ok(true),
             outcome => outcome,
         }
@@ -86,7 +86,7 @@ impl PackSearch {
     /// True if a run in the `table` of a pack that is clean up to `job` holds something that a job removes.
     pub async fn search(
         &self,
-        parts: &TierParts,
+        parts: &TierContext,
         table: Vec<(TopicIdPartition, Run)>,
         job: u32,
     ) -> Result<bool, TierError> {
@@ -96,7 +96,7 @@ impl PackSearch {
             suspects.extend((!erasures.is_empty()).then_some((id, run, erasures)));
         }
         let reads: Vec<_> = neighbours(&suspects, |(_, run, _)| run).map(|runs| search_runs(parts, runs)).collect();
-        let mut outcomes = stream::iter(reads).buffered(READS_AT_ONCE);
+        let mut outcomes = stream::iter(reads).buffered(CONCURRENT_READS);
         while let Some(outcome) = outcomes.next().await {
             if outcome? {
                 return Ok(true);
@@ -149,7 +149,7 @@ pub fn neighbours<T>(mut runs: &[T], run_of: fn(&T) -> &Run) -> impl Iterator<It
     })
 }
 
-async fn search_runs(parts: &TierParts, runs: &[SuspectRun]) -> Result<bool, TierError> {
+async fn search_runs(parts: &TierContext, runs: &[CandidateRun]) -> Result<bool, TierError> {
     let first = &runs[0].1;
     let last = &runs[runs.len() - 1].1;
     let stored =

@@ -5,36 +5,36 @@
 use tokio::task::JoinHandle;
 
 use crate::pack_keys::PackKeys;
-use crate::tier_parts::TierParts;
+use crate::tier_parts::TierContext;
 use ottla_base::error::ErrorCode;
 use ottla_metadata::tier::PackId;
 use ottla_metadata::{ClusterImage, RunRewrite, TierChange, Upload};
 use ottla_tier_format::{PackWriter, TierError};
 
 /// A pack whose PUT is under way.
-pub struct Shipment {
+pub struct InFlightPack {
     pack: PackId,
     bytes: u32,
     put: JoinHandle<Result<(), TierError>>,
 }
 
-impl Shipment {
+impl InFlightPack {
     /// Records a pack that was built from `image` as begun, and starts its PUT.
     pub async fn begin(
-        parts: &TierParts,
+        parts: &TierContext,
         image: &ClusterImage,
         writer: PackWriter,
         keys: &PackKeys,
-    ) -> Result<Shipment, TierError> {
+    ) -> Result<InFlightPack, TierError> {
         let pack = writer.id();
         let bytes = writer.bytes();
         let packs = parts.packs().clone();
         parts.change(TierChange::Begin { pack, order: image.orders.latest(), keys: keys.made() }).await?;
-        Ok(Shipment { pack, bytes, put: parts.env.spawn(async move { packs.put(writer).await }) })
+        Ok(InFlightPack { pack, bytes, put: parts.env.spawn(async move { packs.put(writer).await }) })
     }
 
     /// Waits for the PUT. The pack remains in the begun state, unless the PUT fails.
-    pub async fn arrival(self, parts: &TierParts) -> Result<(), TierError> {
+    pub async fn await_upload(self, parts: &TierContext) -> Result<(), TierError> {
         let Err(failure) = self.put.await.unwrap_or_else(|failure| Err(TierError::Unavailable(failure.to_string())))
         else {
             return Ok(());
@@ -52,13 +52,13 @@ impl Shipment {
     /// Waits for the PUT and commits the pack. Returns whether each upload and rewrite was accepted.
     pub async fn commit(
         self,
-        parts: &TierParts,
+        parts: &TierContext,
         uploads: Vec<Upload>,
         rewrites: Vec<RunRewrite>,
     ) -> Result<Vec<bool>, TierError> {
         let pack = self.pack;
         let bytes = self.bytes;
-        self.arrival(parts).await?;
+        self.await_upload(parts).await?;
         let why = match parts.metadata.change_tier(TierChange::Commit { pack, bytes, uploads, rewrites }).await {
             Ok(taken) => return Ok(taken),
             Err(why) => why,

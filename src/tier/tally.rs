@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 
 use crate::search::PackSearch;
-use crate::tier_parts::TierParts;
+use crate::tier_parts::TierContext;
 use ottla_metadata::ManifestChange;
 use ottla_records::RemovedRecords;
 
 /// The removed records and the rewritten packs, by job.
 #[derive(Default)]
-pub struct JobTally(BTreeMap<u32, (u64, u64)>);
+pub struct TierJobCounts(BTreeMap<u32, (u64, u64)>);
 
-impl JobTally {
+impl TierJobCounts {
     pub fn add_records(&mut self, removed: &RemovedRecords) {
         removed.iter().for_each(|(job, count)| self.0.entry(*job).or_default().0 += count);
     }
@@ -23,12 +23,12 @@ impl JobTally {
 
     /// Submits the counts to the controller. If that fails, they are included only if this broker later reports the
     /// job.
-    pub async fn submit(self, parts: &TierParts) {
+    pub async fn submit(self, parts: &TierContext) {
         let counts: Vec<_> = self.0.iter().map(|(job, (records, packs))| (*job, *records, *packs)).collect();
         if !counts.is_empty() && parts.change_manifest(ManifestChange::Tally(counts)).await.is_err() {
-            let untallied = &mut parts.findings.lock().untallied;
+            let unreported_counts = &mut parts.findings.lock().unreported_counts;
             for (job, (records, packs)) in self.0 {
-                let sum = untallied.entry(job).or_default();
+                let sum = unreported_counts.entry(job).or_default();
                 *sum = (sum.0 + records, sum.1 + packs);
             }
         }

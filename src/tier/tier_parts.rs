@@ -20,7 +20,7 @@ use ottla_metadata::tier::{Pack, PackId};
 use ottla_metadata::tier_retention::TieredRetention;
 use ottla_metadata::{ClusterImage, ManifestChange, Metadata, ResourceKind, TierChange, change_manifest};
 use ottla_partitions::Partitions;
-use ottla_tier_format::{Packs, Tier, TierError, TierWork};
+use ottla_tier_format::{Packs, Tier, TierError, TierOperation};
 
 const DEFAULT_DELETE_DELAY: Duration = Duration::from_secs(600);
 /// If the delete delay is below the default, restore points are kept for this many delete delays by default.
@@ -34,7 +34,7 @@ pub type SchemaImport = Arc<dyn Fn(Vec<Bytes>) -> BoxFuture<'static, Result<usiz
 
 /// The broker components that the tiered storage tasks depend on.
 #[derive(Clone)]
-pub struct TierParts {
+pub struct TierContext {
     pub env: Env,
     pub config: Arc<ArcSwap<Config>>,
     pub metadata: Metadata,
@@ -42,40 +42,40 @@ pub struct TierParts {
     pub tier: Tier,
     pub import_schemas: SchemaImport,
     /// The state shared between the tasks. Initialize it with the default value.
-    pub findings: Arc<Mutex<TierFindings>>,
+    pub findings: Arc<Mutex<TierSharedState>>,
 }
 
 /// The state that the tiered storage tasks of one broker share. It is not persisted, and is rebuilt after a restart.
 #[derive(Default)]
-pub struct TierFindings {
+pub struct TierSharedState {
     /// The generation of the ownership claim, while this broker is the tier maintainer and has confirmed the claim.
     pub(crate) generation: Option<i64>,
     /// For each pack, the job up to which it is known to be clean, if the image does not record that.
     pub(crate) searched: BTreeMap<PackId, u32>,
     /// Packs that hold something which an open job removes.
-    pub(crate) condemned: BTreeSet<PackId>,
+    pub(crate) packs_to_purge: BTreeSet<PackId>,
     /// By job, the removed records and the rewritten packs that the controller has not counted.
-    pub(crate) untallied: BTreeMap<u32, (u64, u64)>,
+    pub(crate) unreported_counts: BTreeMap<u32, (u64, u64)>,
     /// The open jobs for which no matching data remains in the manifest, each with the keys that it has destroyed.
-    pub(crate) cleared: BTreeMap<u32, Vec<u64>>,
+    pub(crate) cleared_jobs: BTreeMap<u32, Vec<u64>>,
     /// Since when the oldest dead bytes in the image's packs have been dead.
     pub(crate) garbage_since_ms: Option<WallMillis>,
 }
 
-impl TierFindings {
+impl TierSharedState {
     /// The newest job for which the pack is known to be clean.
     pub(crate) fn job_of(&self, id: PackId, pack: &Pack) -> u32 {
         self.searched.get(&id).map_or(pack.order, |job| pack.order.max(*job))
     }
 }
 
-impl TierParts {
+impl TierContext {
     pub(crate) fn packs(&self) -> &Packs {
         self.tier.packs()
     }
 
     /// Like `packs`, but with longer retries, so that one failed request does not discard a long scan.
-    pub(crate) fn scanned_packs(&self) -> Packs {
+    pub(crate) fn packs_for_scan(&self) -> Packs {
         self.packs().patient()
     }
 
@@ -110,7 +110,7 @@ impl TierParts {
 
     /// The pause between rounds.
     pub(crate) fn interval(&self) -> Duration {
-        millis(self.config.load().broker().remote_log_manager_task_interval_ms).min(self.step_max())
+        millis(self.config.load().broker().remote_log_manager_task_interval_ms).min(self.step_wait_max())
     }
 
     /// The pause between rounds, shortened while the tier has an open job.
@@ -119,7 +119,7 @@ impl TierParts {
     }
 
     pub(crate) fn restore_point_interval(&self) -> Duration {
-        millis(self.config.load().broker().ottla_tier_restore_point_interval_ms).min(self.step_max())
+        millis(self.config.load().broker().ottla_tier_restore_point_interval_ms).min(self.step_wait_max())
     }
 
     /// The delete delay: how long a dead pack is kept for reads that are in progress.
@@ -141,7 +141,7 @@ impl TierParts {
     }
 
     /// The maximum duration of any single wait on the way to a deletion.
-    pub(crate) fn step_max(&self) -> Duration {
+    pub(crate) fn step_wait_max(&self) -> Duration {
         (self.reclaim_delay() / 32).max(Duration::from_millis(500))
     }
 
@@ -166,7 +166,7 @@ impl TierParts {
     }
 
     /// Records the outcome of some work, for health checks and logging.
-    pub(crate) fn note<T>(&self, work: TierWork, outcome: &Result<T, TierError>) {
+    pub(crate) fn note<T>(&self, work: TierOperation, outcome: &Result<T, TierError>) {
         self.tier.meters().note(work, self.env.wall_ms(), outcome.as_ref().err().map(TierError::to_string));
     }
 }

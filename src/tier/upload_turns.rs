@@ -8,26 +8,26 @@ use ottla_metadata::tier::RemoteKind;
 
 /// The kind, lifetime class and partition of an upload. Runs that expire at about the same time share packs, so that
 /// whole packs become dead at once.
-pub type UploadRank = (RemoteKind, u32, TopicIdPartition);
+pub type UploadSortKey = (RemoteKind, u32, TopicIdPartition);
 
 /// Where the interrupted rounds stopped.
 #[derive(Default)]
-pub struct UploadTurns {
+pub struct UploadCursor {
     /// The last tiered partition that was served, and the last copy.
-    served: [Option<UploadRank>; 2],
-    has_ended_in_copies: bool,
+    served: [Option<UploadSortKey>; 2],
+    stopped_in_copies: bool,
 }
 
-impl UploadTurns {
+impl UploadCursor {
     /// The sort key that determines the upload order.
-    pub fn key(&self, rank: UploadRank) -> (bool, bool, UploadRank) {
+    pub fn key(&self, rank: UploadSortKey) -> (bool, bool, UploadSortKey) {
         let is_copy = rank.0 != RemoteKind::Tiered;
-        (is_copy == self.has_ended_in_copies, Some(rank) <= self.served[usize::from(is_copy)], rank)
+        (is_copy == self.stopped_in_copies, Some(rank) <= self.served[usize::from(is_copy)], rank)
     }
 
-    pub fn note_served(&mut self, rank: UploadRank) {
-        self.has_ended_in_copies = rank.0 != RemoteKind::Tiered;
-        self.served[usize::from(self.has_ended_in_copies)] = Some(rank);
+    pub fn record_served(&mut self, rank: UploadSortKey) {
+        self.stopped_in_copies = rank.0 != RemoteKind::Tiered;
+        self.served[usize::from(self.stopped_in_copies)] = Some(rank);
     }
 }
 
@@ -41,11 +41,11 @@ mod tests {
     fn rounds_of_one_upload_serve_all() {
         let rank = |(kind, partition)| (kind, 0, TopicIdPartition { topic: KafkaUuid(1), partition });
         let due = [(Tiered, 0), (Tiered, 1), (Tiered, 2), (Copy, 3), (Copy, 4)];
-        let mut turns = UploadTurns::default();
+        let mut turns = UploadCursor::default();
         for expected in [3, 0, 4, 1, 3, 2, 4, 0] {
             let next = due.map(rank).into_iter().min_by_key(|rank| turns.key(*rank)).unwrap();
             assert_eq!(next.2.partition, expected);
-            turns.note_served(next);
+            turns.record_served(next);
         }
     }
 }

@@ -13,23 +13,23 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::copies::{CopiedLog, TierCopyStep};
-use crate::ownership::PlaceCheck;
+use crate::ownership::BucketIdentityCheck;
 use crate::pack_keys::PackKeys;
 use crate::rewrite_plan::{lifetime_class, run_limits};
-use crate::shipping::Shipment;
-use crate::tier_parts::TierParts;
-use crate::upload_turns::{UploadRank, UploadTurns};
+use crate::shipping::InFlightPack;
+use crate::tier_parts::TierContext;
+use crate::upload_turns::{UploadCursor, UploadSortKey};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::LeaderEpoch;
 use ottla_base::pacing::time_at_rate;
 use ottla_metadata::tier::{RemoteId, RemoteKind};
 use ottla_metadata::{ClusterImage, LogChange, TierChange, Upload};
 use ottla_partitions::{Partition, UploadRange};
-use ottla_tier_format::{BLOCK_BYTES, PACK_BYTES, PackWriter, RunLimits, RunPlan, RunWriter, TierError, TierWork};
+use ottla_tier_format::{BLOCK_BYTES, PACK_BYTES, PackWriter, RunLimits, RunPlan, RunWriter, TierError, TierOperation};
 
 const PARTITION_BYTES_PER_ROUND: u64 = 4 * PACK_BYTES as u64;
-const CHANGES_AT_ONCE: usize = 5000;
-const RUNS_AT_ONCE: usize = 1000;
+const CHANGES_PER_BATCH: usize = 5000;
+const RUNS_PER_BATCH: usize = 1000;
 /// A round starts no new pack after one interval, or after this time if that is longer.
 const ROUND_MIN: Duration = Duration::from_secs(5);
 /// The share of the memory limit that each concurrent PUT requires. At most four PUTs run at once.
@@ -52,7 +52,7 @@ type PackedUpload = (Upload, Option<Arc<Partition>>);
 #[derive(Default)]
 pub struct Uploader {
     keys: PackKeys,
-    place: PlaceCheck,
+    place: BucketIdentityCheck,
     /// When everything that was due was last uploaded, and when that last included the copies.
     drained: Option<Instant>,
     copied: Option<Instant>,
@@ -60,24 +60,24 @@ pub struct Uploader {
     skipped: Option<TierError>,
     /// When the last pack was begun, and its size.
     sent: Option<(Instant, u32)>,
-    turns: UploadTurns,
+    turns: UploadCursor,
 }
 
 impl Uploader {
     /// Runs one upload round. Returns the pause before the next one.
-    pub async fn round(&mut self, parts: &TierParts) -> Duration {
+    pub async fn round(&mut self, parts: &TierContext) -> Duration {
         let image = parts.metadata.image();
         parts.tier.free_idle();
         parts.packs().keys().forget_others(&image.tier);
         parts.tier.meters().keep_topics(|topic| image.topics.by_id(topic).is_some());
         let outcome = self.upload(parts).await;
         let has_more = outcome == Ok(true);
-        parts.note(TierWork::Copy, &outcome.and_then(|_| self.skipped.take().map_or(Ok(()), Err)));
+        parts.note(TierOperation::Copy, &outcome.and_then(|_| self.skipped.take().map_or(Ok(()), Err)));
         if has_more { Duration::ZERO } else { parts.interval() }
     }
 
     /// Uploads what is due. Returns true if more is due immediately.
-    async fn upload(&mut self, parts: &TierParts) -> Result<bool, TierError> {
+    async fn upload(&mut self, parts: &TierContext) -> Result<bool, TierError> {
         let has_passed = |since: Option<Instant>, time| since.is_none_or(|since| parts.env.now() >= since + time);
         let drains = has_passed(self.drained, 2 * parts.interval());
         let copies = drains && has_passed(self.copied, parts.restore_point_interval());
@@ -107,7 +107,8 @@ impl Uploader {
         }));
         if !jobs.is_empty() {
             let count = |_: &TierError| {
-                jobs.iter().for_each(|job| parts.tier.meters().count(TierWork::Copy, job.partition.topic_id(), None));
+                jobs.iter()
+                    .for_each(|job| parts.tier.meters().count(TierOperation::Copy, job.partition.topic_id(), None));
             };
             if !self.place.allows_writes(parts).await.inspect_err(count)? {
                 return Ok(false);
@@ -125,7 +126,7 @@ impl Uploader {
         if is_cut_short {
             return Ok(true);
         }
-        self.turns = UploadTurns::default();
+        self.turns = UploadCursor::default();
         if drains && packs > 0 {
             self.drained = Some(parts.env.now());
         }
@@ -136,7 +137,7 @@ impl Uploader {
     /// and whether the end of the round interrupted the upload.
     async fn send(
         &mut self,
-        parts: &TierParts,
+        parts: &TierContext,
         image: &ClusterImage,
         jobs: &mut VecDeque<UploadJob>,
         drains: bool,
@@ -160,7 +161,7 @@ impl Uploader {
                 if !uploads.is_empty() {
                     self.sent = Some((now, writer.bytes()));
                     packs += 1;
-                    let shipment = Shipment::begin(parts, image, writer, &self.keys).await;
+                    let shipment = InFlightPack::begin(parts, image, writer, &self.keys).await;
                     outcome = shipment.map(|it| under_way.push_back((it, uploads)));
                 }
             } else if let Some(next) = under_way.pop_front() {
@@ -177,7 +178,7 @@ impl Uploader {
     /// job may stay in the queue.
     async fn fill(
         &mut self,
-        parts: &TierParts,
+        parts: &TierContext,
         image: &ClusterImage,
         jobs: &mut VecDeque<UploadJob>,
         bytes_max: usize,
@@ -190,7 +191,7 @@ impl Uploader {
         while let Some(mut job) =
             jobs.pop_front_if(|job| room(&pack) > 0 && (job.kind == RemoteKind::Tiered) == is_tiered)
         {
-            self.turns.note_served(job.rank());
+            self.turns.record_served(job.rank());
             let id = job.partition.id();
             let leader_epoch = job.range.leader_epoch;
             let opens = job.opens;
@@ -232,7 +233,7 @@ impl UploadJob {
         UploadJob { partition: partition.clone(), kind, range, opens, bytes_left: PARTITION_BYTES_PER_ROUND }
     }
 
-    fn rank(&self) -> UploadRank {
+    fn rank(&self) -> UploadSortKey {
         (self.kind, lifetime_class(&self.partition.settings()), self.partition.id())
     }
 
@@ -248,7 +249,7 @@ impl UploadJob {
     /// the partition has merely changed, for example through a leader election.
     async fn read(
         &mut self,
-        parts: &TierParts,
+        parts: &TierContext,
         image: &ClusterImage,
         mut writer: RunWriter,
         room: usize,
@@ -257,7 +258,7 @@ impl UploadJob {
         let id = self.partition.id();
         let unreadable = |why: &dyn std::fmt::Display| Some(TierError::Unreadable(format!("{partition:?}: {why}")));
         let mut is_whole = false;
-        while !is_whole && writer.bytes() < room && writer.runs() < RUNS_AT_ONCE {
+        while !is_whole && writer.bytes() < room && writer.runs() < RUNS_PER_BATCH {
             let read =
                 partition.read_for_upload(&self.range, writer.end(), BLOCK_BYTES.min(room - writer.bytes())).await;
             let (mut batches, aborted) = read.map_err(|code| match code {
@@ -298,19 +299,19 @@ fn missing_range(partition: &Partition) -> Option<TierError> {
 }
 
 /// The upload quota, in bytes per second.
-fn copy_rate(parts: &TierParts) -> f64 {
+fn copy_rate(parts: &TierContext) -> f64 {
     parts.config.load().broker().remote_log_manager_copy_max_bytes_per_second.max(1) as f64
 }
 
 /// An image that the partitions have already applied, so that they know where their tiered data ends.
-async fn reconciled_image(parts: &TierParts) -> Arc<ClusterImage> {
+async fn reconciled_image(parts: &TierContext) -> Arc<ClusterImage> {
     let image = parts.metadata.image();
     parts.partitions.reconciled_to(image.index.next_offset).await;
     image
 }
 
 fn plan_copy(
-    parts: &TierParts,
+    parts: &TierContext,
     image: &ClusterImage,
     partition: &Arc<Partition>,
     changes: &mut Vec<(RemoteId, LeaderEpoch, LogChange)>,
@@ -347,22 +348,22 @@ fn plan_copy(
     }
 }
 
-async fn change_logs(parts: &TierParts, changes: Vec<(RemoteId, LeaderEpoch, LogChange)>) -> Result<(), TierError> {
-    for changes in changes.chunks(CHANGES_AT_ONCE) {
+async fn change_logs(parts: &TierContext, changes: Vec<(RemoteId, LeaderEpoch, LogChange)>) -> Result<(), TierError> {
+    for changes in changes.chunks(CHANGES_PER_BATCH) {
         let outcome = parts.change(TierChange::Logs(changes.to_vec())).await;
         for ((_, id), ..) in changes.iter().filter(|((kind, _), ..)| *kind == RemoteKind::Tiered) {
-            parts.tier.meters().count(TierWork::Delete, id.topic, outcome.is_ok().then_some(0));
+            parts.tier.meters().count(TierOperation::Delete, id.topic, outcome.is_ok().then_some(0));
         }
         outcome?;
     }
     Ok(())
 }
 
-async fn commit(parts: &TierParts, (shipment, uploads): (Shipment, Vec<PackedUpload>)) -> Result<(), TierError> {
+async fn commit(parts: &TierContext, (shipment, uploads): (InFlightPack, Vec<PackedUpload>)) -> Result<(), TierError> {
     let outcome = shipment.commit(parts, uploads.iter().map(|(upload, _)| upload.clone()).collect(), Vec::new()).await;
     for (index, (upload, finished)) in uploads.iter().enumerate() {
         let bytes = upload.runs.iter().map(|run| u64::from(run.bytes)).sum();
-        parts.tier.meters().count(TierWork::Copy, upload.id.1.topic, outcome.is_ok().then_some(bytes));
+        parts.tier.meters().count(TierOperation::Copy, upload.id.1.topic, outcome.is_ok().then_some(bytes));
         if let (Some(partition), Ok(Some(true))) = (finished, outcome.as_ref().map(|taken| taken.get(index))) {
             partition.note_uploaded();
         }

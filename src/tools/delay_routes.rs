@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 
-use crate::access::becomes_visible;
+use crate::access::await_propagation;
 use ottla_admin::delays::{DelaySourcesRequest, sources_among};
 use ottla_base::error::ErrorCode;
 use ottla_client::diagnostics::delay_overview;
@@ -27,7 +27,7 @@ pub async fn set_paused(client: &KafkaClient, topic: &str, is_paused: bool) -> R
         let overview = delay_overview(client, topic, 0).await?;
         Ok(overview.iter().flat_map(|it| &it.partitions).all(|partition| partition.paused == is_paused))
     };
-    Ok(becomes_visible(client, is_confirmed).await)
+    Ok(await_propagation(client, is_confirmed).await)
 }
 
 /// The delay topics among `topics` whose settings the client may describe, each with its target.

@@ -5,14 +5,14 @@
 
 use std::collections::BTreeMap;
 
-use crate::access::becomes_visible;
+use crate::access::await_propagation;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
 use ottla_client::{
     ClientError, ConfigChange, ConfigDescription, ConfigResource, ConfigSource, KafkaClient, RetryPolicy,
     TopicDescription,
 };
-use ottla_config::topic_policies::{TOPIC_POLICIES, TopicOutline, TopicPolicies, TopicPolicy, TopicViolation};
+use ottla_config::topic_policies::{TOPIC_POLICIES, TopicPolicies, TopicPolicy, TopicPolicyInput, TopicViolation};
 use ottla_config::{SettingRow, TOPIC_ROWS, broker_row};
 
 const REGISTRY_TOPIC: &str = "ottla.registry.topic";
@@ -71,7 +71,7 @@ impl ClusterPolicies {
     }
 
     /// A topic that is created with the broker's defaults.
-    pub(crate) fn default_topic(&self) -> TopicOutline {
+    pub(crate) fn default_topic(&self) -> TopicPolicyInput {
         let count = |key: &str| self.broker.get(key).and_then(|value| value.parse().ok()).unwrap_or(1);
         let inherited = |row: &SettingRow| {
             let of_broker = row.synonyms.iter().find_map(|(key, unit_ms)| {
@@ -81,7 +81,7 @@ impl ClusterPolicies {
             });
             Some((row.name.to_owned(), of_broker.or(row.default.map(str::to_owned))?))
         };
-        TopicOutline {
+        TopicPolicyInput {
             partitions: count("num.partitions"),
             replication_factor: count("default.replication.factor"),
             settings: TOPIC_ROWS.iter().filter_map(inherited).collect(),
@@ -105,7 +105,7 @@ impl ClusterPolicies {
         let hasty = client.with_retries(RetryPolicy::NEVER);
         let Ok(cluster) = client.describe_cluster().await else { return Ok(false) };
         for broker in &cluster.brokers {
-            if !becomes_visible(client, || shows(&hasty, broker.id, value.as_deref())).await {
+            if !await_propagation(client, || broker_has_value(&hasty, broker.id, value.as_deref())).await {
                 return Ok(false);
             }
         }
@@ -137,7 +137,7 @@ impl ClusterPolicies {
         Ok(audit)
     }
 
-    fn outline(&self, topic: &TopicDescription, described: Vec<ConfigDescription>) -> TopicOutline {
+    fn outline(&self, topic: &TopicDescription, described: Vec<ConfigDescription>) -> TopicPolicyInput {
         let mut settings = effective_values(described);
         // A setting that Kafka lacks is described only if the topic sets it.
         for row in TOPIC_ROWS.iter().filter(|row| row.is_hidden) {
@@ -146,7 +146,11 @@ impl ClusterPolicies {
                 settings.entry(row.name.to_owned()).or_insert_with(|| inherited.to_owned());
             }
         }
-        TopicOutline { partitions: topic.partitions.len(), replication_factor: topic.replication_factor(), settings }
+        TopicPolicyInput {
+            partitions: topic.partitions.len(),
+            replication_factor: topic.replication_factor(),
+            settings,
+        }
     }
 }
 
@@ -168,7 +172,7 @@ async fn store(client: &KafkaClient, value: Option<String>, validate_only: bool)
 }
 
 /// True if the broker has this value of the setting.
-async fn shows(client: &KafkaClient, broker: BrokerId, value: Option<&str>) -> Result<bool, ClientError> {
+async fn broker_has_value(client: &KafkaClient, broker: BrokerId, value: Option<&str>) -> Result<bool, ClientError> {
     let settings = effective_values(broker_settings(client, broker).await?);
     Ok(settings.get(TOPIC_POLICIES).map(String::as_str) == value)
 }

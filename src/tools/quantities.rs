@@ -24,9 +24,9 @@ pub fn parse_time(text: &str) -> Option<WallMillis> {
 }
 
 /// Parses a duration such as `500ms`, `10s`, `5m`, `1h30m`, `2d`, `1w` or `1,200 d 5 h` into milliseconds.
-pub fn parse_span_ms(text: &str) -> Option<i64> {
-    let ungrouped = ungrouped(text)?;
-    let mut text = ungrouped.trim();
+pub fn parse_duration_ms(text: &str) -> Option<i64> {
+    let strip_separators = strip_separators(text)?;
+    let mut text = strip_separators.trim();
     let mut sum_ms = 0i64;
     loop {
         let (count, rest) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);
@@ -65,14 +65,14 @@ pub fn parse_size_per_second(text: &str) -> Option<i64> {
 
 /// Parses a non-negative integer, such as `1200` or `1,200`.
 pub fn parse_count(text: &str) -> Option<i64> {
-    ungrouped(text)?.parse().ok().filter(|count| *count >= 0)
+    strip_separators(text)?.parse().ok().filter(|count| *count >= 0)
 }
 
 /// The number that a broker expects for a duration or a size with a unit, such as `retention.ms=7d`. Any other value is
 /// returned unchanged, for the broker to validate.
 pub fn setting_value(key: &str, value: &str) -> String {
     let parse: fn(&str) -> Option<i64> = match key.rsplit('.').next() {
-        Some("ms") => |text| parse_span_ms(text).or_else(|| parse_count(text)),
+        Some("ms") => |text| parse_duration_ms(text).or_else(|| parse_count(text)),
         Some("bytes") => parse_size,
         Some("producer_byte_rate" | "consumer_byte_rate") => parse_size_per_second,
         _ => return value.to_owned(),
@@ -88,7 +88,7 @@ pub fn setting_value(key: &str, value: &str) -> String {
 }
 
 /// The text without thousands separators; `None` if a comma is not a valid separator.
-fn ungrouped(text: &str) -> Option<String> {
+fn strip_separators(text: &str) -> Option<String> {
     let is_group = |group: &str| group.bytes().take_while(u8::is_ascii_digit).count() == 3;
     text.split(',').skip(1).all(is_group).then(|| text.replace(',', ""))
 }
@@ -96,13 +96,13 @@ fn ungrouped(text: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_base::phrases::{byte_size, grouped, time_span};
+    use ottla_base::phrases::{byte_size, format_duration, grouped};
     use ottla_base::timestamps::timestamp_text;
 
     #[test]
     fn what_is_printed_can_be_parsed() {
         for ms in [0, 250, 42_000, 303_000, 608_400_000, 1200 * 86_400_000] {
-            assert_eq!(parse_span_ms(&time_span(ms)), Some(ms));
+            assert_eq!(parse_duration_ms(&format_duration(ms)), Some(ms));
             assert_eq!(parse_time(&timestamp_text(ms)), Some(ms));
             assert_eq!(parse_count(&grouped(ms)), Some(ms));
         }

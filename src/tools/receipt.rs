@@ -19,9 +19,9 @@ const OTHER_KEYS: &str = "records that hold the same data under a different reco
      job started, even if they have one of the erased keys";
 const READABLE_BACKUPS: &str =
     "older backups, disk snapshots, older object versions and freed disk blocks may still contain the erased records";
-const OLD_RINGS: &str = "copies of the key rings (the nodes' encryption key files) and tiered storage keys made before \
-     this job can still decrypt backups. To make these copies unusable, rotate the root key and destroy the previous \
-     root key";
+const OLD_KEYRINGS: &str = "copies of the key rings (the nodes' encryption key files) and tiered storage keys made \
+     before this job can still decrypt backups. To make these copies unusable, rotate the root key and destroy the \
+     previous root key";
 const PLAIN_BACKUPS: &str = "backups, snapshots and freed disk blocks from before the topic was encrypted";
 /// The number is `DELETED_MAX` in `ottla_image::topics`.
 const FORGOTTEN_TOPICS: &str = "the encryption keys of a deleted topic, if 10,000 other topics have been deleted \
@@ -84,9 +84,9 @@ impl Receipt {
         }
         let out_of_reach: &[&str] = match job.action {
             JobAction::Erase => &[READABLE_BACKUPS, COPIES, OTHER_KEYS, MEMORY],
-            JobAction::EraseAndRetire => &[OLD_RINGS, PLAIN_BACKUPS, FORGOTTEN_TOPICS, COPIES, OTHER_KEYS, MEMORY],
-            JobAction::Retire => &[OLD_RINGS, PLAIN_BACKUPS, FORGOTTEN_TOPICS],
-            JobAction::RetireDeleted => &[OLD_RINGS, PLAIN_BACKUPS, STRAY_TOPICS],
+            JobAction::EraseAndRetire => &[OLD_KEYRINGS, PLAIN_BACKUPS, FORGOTTEN_TOPICS, COPIES, OTHER_KEYS, MEMORY],
+            JobAction::Retire => &[OLD_KEYRINGS, PLAIN_BACKUPS, FORGOTTEN_TOPICS],
+            JobAction::RetireDeleted => &[OLD_KEYRINGS, PLAIN_BACKUPS, STRAY_TOPICS],
             JobAction::RotateRoot => &[OLD_ROOT],
             JobAction::Rotate => &[],
         };

@@ -24,7 +24,8 @@ pub struct RemoteRegistry {
     /// The base URL, without a trailing slash.
     pub url: String,
     pub access: WebAccess,
-    /// The value of the header `Authorization`: see [`ottla_security::web_access::basic_login`] and [`bearer_login`].
+    /// The value of the header `Authorization`: see [`ottla_security::web_access::basic_login`] and
+    /// [`bearer_auth_header`].
     pub authorization: Option<Secret>,
 }
 
@@ -48,7 +49,7 @@ pub struct DraftReference {
 
 /// Why a request failed.
 #[derive(Debug)]
-pub struct RemoteFailure {
+pub struct RemoteRegistryError {
     /// The HTTP status of the response; 0 if there was no response.
     pub status: u16,
     /// The `error_code` of the response, or else its HTTP status.
@@ -63,9 +64,9 @@ impl SchemaDraft {
     }
 }
 
-impl RemoteFailure {
+impl RemoteRegistryError {
     /// True if the registry has looked at the schema, and found it incompatible or invalid.
-    pub fn is_about_the_schema(&self) -> bool {
+    pub fn is_schema_rejected(&self) -> bool {
         self.status == 409 || self.code == 42201
     }
 
@@ -80,7 +81,7 @@ impl RemoteFailure {
 }
 
 /// The header value for bearer token authentication.
-pub fn bearer_login(token: &str) -> Secret {
+pub fn bearer_auth_header(token: &str) -> Secret {
     Secret(format!("Bearer {token}").into_bytes())
 }
 
@@ -92,56 +93,61 @@ impl RemoteRegistry {
     }
 
     /// The names of the subjects.
-    pub async fn subjects(&self, prefix: Option<&str>, with_deleted: bool) -> Result<Value, RemoteFailure> {
+    pub async fn subjects(&self, prefix: Option<&str>, with_deleted: bool) -> Result<Value, RemoteRegistryError> {
         let prefix = prefix.map(|prefix| format!("&subjectPrefix={}", encoded(prefix))).unwrap_or_default();
         self.send(&format!("/subjects?deleted={with_deleted}{prefix}"), None).await
     }
 
     /// The numbers of a subject's versions.
-    pub async fn versions(&self, subject: &str, with_deleted: bool) -> Result<Value, RemoteFailure> {
+    pub async fn versions(&self, subject: &str, with_deleted: bool) -> Result<Value, RemoteRegistryError> {
         self.send(&format!("/subjects/{}/versions?deleted={with_deleted}", encoded(subject)), None).await
     }
 
     /// One version of a subject; the latest for `None`.
-    pub async fn version(&self, subject: &str, version: Option<u32>, deleted: bool) -> Result<Value, RemoteFailure> {
+    pub async fn version(
+        &self,
+        subject: &str,
+        version: Option<u32>,
+        deleted: bool,
+    ) -> Result<Value, RemoteRegistryError> {
         let version = version.map_or("latest".into(), |number| number.to_string());
         self.send(&format!("/subjects/{}/versions/{version}?deleted={deleted}", encoded(subject)), None).await
     }
 
     /// The schema with this id, in the context of `subject`.
-    pub async fn by_id(&self, id: u32, subject: Option<&str>) -> Result<Value, RemoteFailure> {
+    pub async fn by_id(&self, id: u32, subject: Option<&str>) -> Result<Value, RemoteRegistryError> {
         let subject = subject.map(|subject| format!("?subject={}", encoded(subject))).unwrap_or_default();
         self.send(&format!("/schemas/ids/{id}{subject}"), None).await
     }
 
     /// As [`RemoteRegistry::by_id`], but the schema may belong to another subject, as with RecordNameStrategy or a
     /// copied topic.
-    pub async fn by_id_for(&self, id: u32, subject: &str) -> Result<Value, RemoteFailure> {
+    pub async fn by_id_for(&self, id: u32, subject: &str) -> Result<Value, RemoteRegistryError> {
         match self.by_id(id, Some(subject)).await {
             Err(failure) if failure.is_not_found() => self.by_id(id, None).await,
             found => found,
         }
     }
 
-    pub async fn by_guid(&self, guid: &str) -> Result<Value, RemoteFailure> {
+    pub async fn by_guid(&self, guid: &str) -> Result<Value, RemoteRegistryError> {
         self.send(&format!("/schemas/guids/{}", encoded(guid)), None).await
     }
 
     /// The version of a subject that has this schema.
-    pub async fn look_up(&self, subject: &str, draft: &SchemaDraft) -> Result<Value, RemoteFailure> {
+    pub async fn look_up(&self, subject: &str, draft: &SchemaDraft) -> Result<Value, RemoteRegistryError> {
         let path = format!("/subjects/{}?normalize={}", encoded(subject), draft.normalize);
         self.send(&path, Some(&self.body(draft).await?)).await
     }
 
     /// Registers a new version, unless the subject already has this schema. The response has the schema's `id`, and in
     /// newer registries also its `version`.
-    pub async fn register(&self, subject: &str, draft: &SchemaDraft) -> Result<Value, RemoteFailure> {
+    pub async fn register(&self, subject: &str, draft: &SchemaDraft) -> Result<Value, RemoteRegistryError> {
         let path = format!("/subjects/{}/versions?normalize={}", encoded(subject), draft.normalize);
         self.send(&path, Some(&self.body(draft).await?)).await
     }
 
     /// Adds the schema with this ID to a subject, unless the subject has it.
-    pub async fn register_by_id(&self, subject: &str, id: u32) -> Result<Value, RemoteFailure> {
+    pub async fn register_by_id(&self, subject: &str, id: u32) -> Result<Value, RemoteRegistryError> {
         let mut found = self.by_id_for(id, subject).await?;
         let fields =
             ["schema", "schemaType", "references", "metadata", "ruleSet"].map(|name| (name, found[name].take()));
@@ -156,7 +162,7 @@ impl RemoteRegistry {
         subject: &str,
         draft: &SchemaDraft,
         against: Option<u32>,
-    ) -> Result<Value, RemoteFailure> {
+    ) -> Result<Value, RemoteRegistryError> {
         let body = self.body(draft).await?;
         let query = format!("verbose=true&normalize={}", draft.normalize);
         let path = |version: &str| format!("/compatibility/subjects/{}/versions{version}?{query}", encoded(subject));
@@ -165,11 +171,11 @@ impl RemoteRegistry {
         }
         let response = match self.send(&path(""), Some(&body)).await {
             // Older registries compare with one version only.
-            Err(RemoteFailure { code: 404 | 405, .. }) => self.send(&path("/latest"), Some(&body)).await,
+            Err(RemoteRegistryError { code: 404 | 405, .. }) => self.send(&path("/latest"), Some(&body)).await,
             response => response,
         };
         match response {
-            Err(RemoteFailure { code: SUBJECT_NOT_FOUND, .. }) => Ok(json!({"is_compatible": true})),
+            Err(RemoteRegistryError { code: SUBJECT_NOT_FOUND, .. }) => Ok(json!({"is_compatible": true})),
             response => response,
         }
     }
@@ -185,7 +191,7 @@ impl RemoteRegistry {
         subject: &str,
         version: Option<u32>,
         is_permanent: bool,
-    ) -> Result<Value, RemoteFailure> {
+    ) -> Result<Value, RemoteRegistryError> {
         let version = version.map(|number| format!("/versions/{number}")).unwrap_or_default();
         let path = format!("/subjects/{}{version}", encoded(subject));
         // A registry permanently deletes only what is already soft-deleted.
@@ -197,12 +203,16 @@ impl RemoteRegistry {
     }
 
     /// The effective `compatibilityLevel` of a subject; for `None`, the registry's default.
-    pub async fn compatibility(&self, subject: Option<&str>) -> Result<Value, RemoteFailure> {
+    pub async fn compatibility(&self, subject: Option<&str>) -> Result<Value, RemoteRegistryError> {
         self.send(&format!("{}?defaultToGlobal=true", config_path(subject)), None).await
     }
 
     /// Sets the compatibility level; for `None`, restores the inherited one.
-    pub async fn set_compatibility(&self, subject: Option<&str>, level: Option<&str>) -> Result<(), RemoteFailure> {
+    pub async fn set_compatibility(
+        &self,
+        subject: Option<&str>,
+        level: Option<&str>,
+    ) -> Result<(), RemoteRegistryError> {
         let body = level.map(|level| json!({"compatibility": level}).to_string());
         let method = if level.is_some() { Method::PUT } else { Method::DELETE };
         match self.send_as(Some(method), &config_path(subject), body.as_deref()).await {
@@ -211,7 +221,7 @@ impl RemoteRegistry {
         }
     }
 
-    async fn body(&self, draft: &SchemaDraft) -> Result<String, RemoteFailure> {
+    async fn body(&self, draft: &SchemaDraft) -> Result<String, RemoteRegistryError> {
         let mut references = Vec::new();
         for DraftReference { name, subject, version } in &draft.references {
             // Not every registry accepts -1 for the latest version.
@@ -231,15 +241,20 @@ impl RemoteRegistry {
         Ok(body.to_string())
     }
 
-    async fn send(&self, path: &str, body: Option<&str>) -> Result<Value, RemoteFailure> {
+    async fn send(&self, path: &str, body: Option<&str>) -> Result<Value, RemoteRegistryError> {
         self.send_as(None, path, body).await
     }
 
-    async fn send_as(&self, method: Option<Method>, path: &str, body: Option<&str>) -> Result<Value, RemoteFailure> {
+    async fn send_as(
+        &self,
+        method: Option<Method>,
+        path: &str,
+        body: Option<&str>,
+    ) -> Result<Value, RemoteRegistryError> {
         let url = format!("{}{path}", self.url);
         let is_change = method.is_some();
         let request = WebRequest { url: &url, authorization: self.authorization.as_ref(), form: body };
-        let unanswered = |why: String| RemoteFailure { status: 0, code: 0, message: self.no_response(&why) };
+        let unanswered = |why: String| RemoteRegistryError { status: 0, code: 0, message: self.no_response(&why) };
         let (status, body) = web::send_json_as(&self.env, &self.access, method, &request).await.map_err(unanswered)?;
         let json: Value = serde_json::from_slice(&body).unwrap_or_default();
         if status == 200 && (json.is_object() || json.is_array() || is_change && !json.is_null()) {
@@ -250,7 +265,7 @@ impl RemoteRegistry {
             Some(message) => format!("{message} (error {code})"),
             None => format!("{}: the response (HTTP status {status}) is not from a schema registry", self.url),
         };
-        Err(RemoteFailure { status, code, message })
+        Err(RemoteRegistryError { status, code, message })
     }
 
     /// The HTTP client reports the operating system's error only as text.

@@ -15,10 +15,10 @@ use hyper::{HeaderMap, Method};
 use crate::response::WebError;
 
 /// Domain suffixes that public DNS does not resolve.
-const PRIVATE_ENDINGS: [&str; 5] = [".localhost", ".local", ".internal", ".svc", ".home.arpa"];
+const PRIVATE_SUFFIXES: [&str; 5] = [".localhost", ".local", ".internal", ".svc", ".home.arpa"];
 
 /// The host names under which this node can be reached.
-pub(crate) struct OwnNames {
+pub(crate) struct AllowedHosts {
     /// In lower case; `*` matches any host.
     pub hosts: Vec<String>,
     /// The site's public origin behind a proxy, which may send a different `Host`.
@@ -26,7 +26,7 @@ pub(crate) struct OwnNames {
 }
 
 /// True if the user followed a link from another site. The browser does not send the session cookie in that case.
-pub(crate) fn is_from_elsewhere(method: &Method, headers: &HeaderMap) -> bool {
+pub(crate) fn is_cross_site(method: &Method, headers: &HeaderMap) -> bool {
     let is = |name: &str, values: &[&str]| headers.get(name).is_some_and(|value| values.iter().any(|one| value == one));
     method == Method::GET
         && !headers.contains_key("origin")
@@ -46,7 +46,7 @@ fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name).map(|value| value.to_str().unwrap_or(".?"))
 }
 
-impl OwnNames {
+impl AllowedHosts {
     pub(crate) fn check(&self, headers: &HeaderMap, peer: IpAddr, needs_login: bool) -> Result<(), WebError> {
         let is_browser = header(headers, "user-agent").is_some_and(|agent| agent.starts_with("Mozilla/"))
             || ["origin", "referer", "sec-fetch-site"].iter().any(|name| headers.contains_key(*name));
@@ -86,7 +86,7 @@ impl OwnNames {
         let is_label = !name.is_empty() && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b));
         is_label
             || name.parse::<IpAddr>().is_ok()
-            || PRIVATE_ENDINGS.iter().any(|ending| name.trim_end_matches('.').ends_with(ending))
+            || PRIVATE_SUFFIXES.iter().any(|ending| name.trim_end_matches('.').ends_with(ending))
             || self.hosts.iter().any(|own| own == "*" || own == name.trim_end_matches('.'))
     }
 }
@@ -97,7 +97,7 @@ mod tests {
 
     fn status(peer: &str, headers: &[(&'static str, &str)]) -> u16 {
         let headers = headers.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect();
-        let names = OwnNames { hosts: vec!["kafka.example.com".into()], origin: None };
+        let names = AllowedHosts { hosts: vec!["kafka.example.com".into()], origin: None };
         let checked = names.check(&headers, peer.parse().unwrap(), false);
         checked.map_or_else(|refused| refused.status, |()| 200)
     }

@@ -10,13 +10,13 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::logins::{Channel, LoginProof, WebLogins};
+use crate::logins::{Channel, LoginCredentials, WebAuthenticator};
 use crate::memory::HttpMemory;
 use crate::response::WebError;
 use ottla_api::{ClusterList, Services, deny_hidden_topic, in_process_client};
 use ottla_base::env::BoxFuture;
 use ottla_base::memory::FairPermit;
-use ottla_broker::authorizer::{Question, Requester};
+use ottla_broker::authorizer::{AuthorizationAction, Requester};
 use ottla_broker::principal::{Principal, owner_of};
 use ottla_client::KafkaClient;
 use ottla_security::acl::{Acl, Operation, Permission, ResourceType};
@@ -28,7 +28,7 @@ const CLIENT_IDLE_MAX: Duration = Duration::from_secs(300);
 #[derive(Clone)]
 pub struct Caller {
     requester: Requester,
-    callers: Arc<Callers>,
+    callers: Arc<CallerRegistry>,
     owner: Arc<str>,
     /// `None` if the authentication cannot become invalid, because there is none or it uses a certificate.
     login: Option<LoginCheck>,
@@ -38,7 +38,7 @@ pub struct Caller {
 pub(crate) type LoginCheck = Arc<dyn Fn() -> BoxFuture<'static, bool> + Send + Sync>;
 
 /// State shared by the callers of one service.
-pub(crate) struct Callers {
+pub(crate) struct CallerRegistry {
     services: Arc<Services>,
     /// The client id, and the name of the request in the audit log.
     service: &'static str,
@@ -49,23 +49,23 @@ pub(crate) struct Callers {
 /// Everything that a client's permissions depend on: principal, groups and address.
 type CallerKey = (String, Arc<[String]>, IpAddr);
 
-impl Callers {
-    pub(crate) fn new(services: &Arc<Services>, service: &'static str) -> Arc<Callers> {
-        Arc::new(Callers { services: Arc::clone(services), service, clients: Mutex::default() })
+impl CallerRegistry {
+    pub(crate) fn new(services: &Arc<Services>, service: &'static str) -> Arc<CallerRegistry> {
+        Arc::new(CallerRegistry { services: Arc::clone(services), service, clients: Mutex::default() })
     }
 
     /// Authenticates a request with this `Authorization` header, and returns its caller.
     pub(crate) async fn authenticate(
         self: &Arc<Self>,
-        logins: &Arc<WebLogins>,
+        logins: &Arc<WebAuthenticator>,
         channel: &Channel,
         peer: SocketAddr,
         header: Option<&[u8]>,
     ) -> Result<Caller, WebError> {
-        let Some(header) = header.filter(|_| logins.takes_credentials(channel)) else {
+        let Some(header) = header.filter(|_| logins.accepts_credentials(channel)) else {
             return Ok(self.admit(logins.principal_of(channel)?, peer, None));
         };
-        let login = logins.prove(channel, peer, LoginProof::Header(header)).await?;
+        let login = logins.verify_credentials(channel, peer, LoginCredentials::Header(header)).await?;
         let principal = login.principal.clone();
         let logins = Arc::clone(logins);
         let channel = channel.clone();
@@ -130,12 +130,12 @@ impl Caller {
     /// True if the authorizer allows the operation, or there is no authorizer. A denial is recorded in the audit log
     /// and as a refusal.
     pub fn may(&self, operation: Operation, resource_type: ResourceType, name: &str) -> bool {
-        self.authorize(Question { operation, resource_type, name, is_explicit: true })
+        self.authorize(AuthorizationAction { operation, resource_type, name, is_explicit: true })
     }
 
     /// Like [`Caller::may`], but for filtering what a response shows. A denial is not written to the audit log.
     pub fn may_see(&self, operation: Operation, resource_type: ResourceType, name: &str) -> bool {
-        self.authorize(Question { operation, resource_type, name, is_explicit: false })
+        self.authorize(AuthorizationAction { operation, resource_type, name, is_explicit: false })
     }
 
     /// Audits a denial on a topic that the caller did not name. The name is hidden in the caller's own list of
@@ -146,7 +146,8 @@ impl Caller {
 
     /// True if an ACL explicitly denies the operation on a topic.
     pub fn is_denied(&self, operation: Operation, topic: &str) -> bool {
-        let request = Question { operation, resource_type: ResourceType::Topic, name: topic, is_explicit: false };
+        let request =
+            AuthorizationAction { operation, resource_type: ResourceType::Topic, name: topic, is_explicit: false };
         let Some(authorizer) = self.callers.services.authorizer.get() else { return false };
         let is_deny = |acl: &Acl| acl.rule.permission == Permission::Deny;
         // ACLs do not apply to super users.
@@ -185,7 +186,7 @@ impl Caller {
         in_process_client(&self.callers.services, principal, address, client_id)
     }
 
-    fn authorize(&self, request: Question<'_>) -> bool {
+    fn authorize(&self, request: AuthorizationAction<'_>) -> bool {
         self.callers.services.authorize_caller(&self.requester, request)
     }
 }

@@ -35,13 +35,13 @@ pub(crate) struct WebConnection {
     in_progress: Arc<()>,
     /// True if the last request was unauthenticated. Such a connection is evicted before one that is serving an
     /// authenticated request.
-    is_guest: AtomicBool,
-    has_moved: AtomicBool,
+    is_anonymous: AtomicBool,
+    has_activity: AtomicBool,
     replaced: Notify,
 }
 
 /// A stream that records activity, and replays the first byte, which was read to distinguish TLS from HTTP.
-pub(crate) struct WatchedStream {
+pub(crate) struct ActivityTrackedStream {
     pub first: Option<u8>,
     pub stream: Box<dyn Duplex>,
     pub connection: Arc<WebConnection>,
@@ -67,14 +67,15 @@ impl WebConnections {
         if open.len() >= self.count_max {
             let rank = |one: &WebConnection| {
                 let is_busy = Arc::strong_count(&one.in_progress) > 1;
-                (is_busy && !one.is_guest.load(Ordering::Relaxed), is_busy, *one.last_request.lock())
+                (is_busy && !one.is_anonymous.load(Ordering::Relaxed), is_busy, *one.last_request.lock())
             };
             let least = open.iter().min_by_key(|(_, one)| rank(one)).map(|(number, _)| *number);
             least.and_then(|number| open.remove(&number)).inspect(|least| least.replaced.notify_one());
         }
-        let (in_progress, is_guest, has_moved, replaced) = Default::default();
+        let (in_progress, is_anonymous, has_activity, replaced) = Default::default();
         let last_request = Mutex::new(now);
-        let connection = Arc::new(WebConnection { host, last_request, in_progress, is_guest, has_moved, replaced });
+        let connection =
+            Arc::new(WebConnection { host, last_request, in_progress, is_anonymous, has_activity, replaced });
         open.insert(number, Arc::clone(&connection));
         Some(connection)
     }
@@ -95,8 +96,8 @@ impl WebConnection {
         Arc::clone(&self.in_progress)
     }
 
-    pub(crate) fn set_guest(&self, is_guest: bool) {
-        self.is_guest.store(is_guest, Ordering::Relaxed);
+    pub(crate) fn set_anonymous(&self, is_anonymous: bool) {
+        self.is_anonymous.store(is_anonymous, Ordering::Relaxed);
     }
 
     /// Waits until the connection must be closed, and returns the reason.
@@ -105,34 +106,34 @@ impl WebConnection {
             if env.timeout(IDLE_MAX, self.replaced.notified()).await.is_some() {
                 return "too many connections";
             }
-            if !self.has_moved.swap(false, Ordering::Relaxed) {
+            if !self.has_activity.swap(false, Ordering::Relaxed) {
                 return "idle for too long";
             }
         }
     }
 }
 
-impl WatchedStream {
-    fn noted<T>(&self, outcome: T) -> Poll<T> {
-        self.connection.has_moved.store(true, Ordering::Relaxed);
+impl ActivityTrackedStream {
+    fn record_activity<T>(&self, outcome: T) -> Poll<T> {
+        self.connection.has_activity.store(true, Ordering::Relaxed);
         Poll::Ready(outcome)
     }
 }
 
-impl Duplex for WatchedStream {}
+impl Duplex for ActivityTrackedStream {}
 
-impl AsyncRead for WatchedStream {
+impl AsyncRead for ActivityTrackedStream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         if let Some(first) = self.first.take_if(|_| into.remaining() > 0) {
             into.put_slice(&[first]);
             return Poll::Ready(Ok(()));
         }
         let read = ready!(Pin::new(&mut self.stream).poll_read(cx, into));
-        self.noted(read)
+        self.record_activity(read)
     }
 }
 
-impl AsyncWrite for WatchedStream {
+impl AsyncWrite for ActivityTrackedStream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.poll_write_vectored(cx, &[io::IoSlice::new(bytes)])
     }
@@ -143,7 +144,7 @@ impl AsyncWrite for WatchedStream {
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let written = ready!(Pin::new(&mut self.stream).poll_write_vectored(cx, slices));
-        self.noted(written)
+        self.record_activity(written)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -179,7 +180,7 @@ mod tests {
         (2..=16).for_each(|number| drop(admit(number)));
         assert!(open.count() == 16 && open.admit(17, host, 16, began).is_none());
         assert_eq!(idle.expired(&env).now_or_never(), Some("too many connections"));
-        busy.has_moved.store(true, Ordering::Relaxed);
+        busy.has_activity.store(true, Ordering::Relaxed);
         assert_eq!(busy.expired(&env).await, "idle for too long");
         assert_eq!(env.now() - began, 2 * IDLE_MAX);
     }

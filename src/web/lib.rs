@@ -34,7 +34,7 @@ mod visitor;
 
 pub use caller::Caller;
 pub use hyper::Method;
-pub use listener::{WebFigures, WebListener, WebService, WebSite};
+pub use listener::{WebListener, WebListenerStats, WebService, WebSite};
 pub use memory::{HttpMemory, json_cost, json_tree_cost};
 pub use oidc::OidcClient;
 pub use ottla_api::ClusterList;
@@ -43,4 +43,4 @@ pub use request::{RequestBody, ServedRequest, WebQuery};
 pub use response::{WebError, WebResponse};
 pub use routes::{WebRoute, encode_segment, route, route_of};
 pub use server::{PlainRequest, serve_plain};
-pub use visitor::{LoginWays, SiteGate, SiteRequest, SiteSettings, Visitor};
+pub use visitor::{SiteAuthState, SiteRequest, SiteSettings, Visitor, WebLoginMethods};

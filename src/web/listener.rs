@@ -12,15 +12,15 @@ use hyper::http::request::Parts;
 use parking_lot::Mutex;
 use tokio::io::AsyncReadExt;
 
-use crate::browsers::{OwnNames, is_from_elsewhere, without_port};
-use crate::caller::{Caller, Callers};
-use crate::connection::{WatchedStream, WebConnection, WebConnections};
-use crate::logins::{Channel, WebLogins};
+use crate::browsers::{AllowedHosts, is_cross_site, without_port};
+use crate::caller::{Caller, CallerRegistry};
+use crate::connection::{ActivityTrackedStream, WebConnection, WebConnections};
+use crate::logins::{Channel, WebAuthenticator};
 use crate::memory::HttpMemory;
-use crate::request::{RequestBody, ServedRequest, check_address};
+use crate::request::{RequestBody, ServedRequest, check_url};
 use crate::response::{WebError, WebResponse};
 use crate::server::{self, IncomingBody};
-use crate::visitor::{SiteGate, SiteRequest, SiteSettings};
+use crate::visitor::{SiteAuthState, SiteRequest, SiteSettings};
 use ottla_api::Services;
 use ottla_base::env::low_priority::spawn_low_priority;
 use ottla_base::env::{BoxFuture, Duplex, Env, Listener};
@@ -52,7 +52,7 @@ pub trait WebSite: Send + Sync + 'static {
 #[derive(Clone)]
 enum Responder {
     Service(Arc<dyn WebService>),
-    Site(Arc<dyn WebSite>, Arc<SiteGate>),
+    Site(Arc<dyn WebSite>, Arc<SiteAuthState>),
 }
 
 /// A bound port.
@@ -60,10 +60,10 @@ pub struct WebListener {
     env: Env,
     socket: Box<dyn Listener>,
     address: SocketAddr,
-    allows_plain: bool,
-    names: OwnNames,
-    logins: Arc<WebLogins>,
-    callers: Arc<Callers>,
+    allows_plaintext: bool,
+    names: AllowedHosts,
+    logins: Arc<WebAuthenticator>,
+    callers: Arc<CallerRegistry>,
     request_bytes_max: usize,
     connections: Arc<WebConnections>,
     per_ip_max: Box<dyn Fn(IpAddr) -> usize + Send + Sync>,
@@ -73,7 +73,7 @@ pub struct WebListener {
 }
 
 /// The statistics of a port.
-pub struct WebFigures {
+pub struct WebListenerStats {
     pub connections: usize,
     /// The number of responses by HTTP status.
     pub answers: BTreeMap<u16, u64>,
@@ -104,17 +104,17 @@ impl WebListener {
     }
 
     /// Serves connections from browsers; never returns.
-    pub fn serve_site(self: Arc<Self>, site: Arc<dyn WebSite>, gate: Arc<SiteGate>) -> BoxFuture<'static, ()> {
+    pub fn serve_site(self: Arc<Self>, site: Arc<dyn WebSite>, gate: Arc<SiteAuthState>) -> BoxFuture<'static, ()> {
         Box::pin(self.accept(Responder::Site(site, gate)))
     }
 
     /// Creates the gate that logs in this port's visitors. The error is a message for the operator.
-    pub fn gate(&mut self, services: &Services, settings: SiteSettings) -> Result<SiteGate, String> {
+    pub fn gate(&mut self, services: &Services, settings: SiteSettings) -> Result<SiteAuthState, String> {
         if let Some(url) = &settings.url {
             self.names.hosts.extend(url.origin.split_once("://").map(|(_, host)| without_port(host).to_owned()));
             self.names.origin = Some(url.origin.clone());
         }
-        SiteGate::new(&services.env, &self.logins, &self.callers, settings, self.address.port())
+        SiteAuthState::new(&services.env, &self.logins, &self.callers, settings, self.address.port())
     }
 
     /// The bound address.
@@ -130,14 +130,14 @@ impl WebListener {
     async fn bound(services: &Arc<Services>, at: &HttpAddress, service: &'static str) -> Result<WebListener, String> {
         let env = &services.env;
         let config = services.config.load_full();
-        let logins = WebLogins::new(services)?;
+        let logins = WebAuthenticator::new(services)?;
         match at.is_encrypted {
             Some(true) if logins.tls().is_none() => {
                 return Err("https requires a Kafka listener with TLS enabled, because the HTTP server reuses that \
                     listener's TLS settings (see ottla.http.login.listeners)"
                     .into());
             }
-            Some(false) if !logins.allows_plain() => {
+            Some(false) if !logins.allows_plaintext() => {
                 return Err("the address must use https: logins go through the Kafka listeners in \
                     ottla.http.login.listeners, which require TLS"
                     .into());
@@ -153,10 +153,10 @@ impl WebListener {
             env: env.clone(),
             address: socket.local_addr().map_err(|failure| failure.to_string())?,
             socket,
-            allows_plain: logins.allows_plain() && at.is_encrypted != Some(true),
-            names: OwnNames { hosts, origin: None },
+            allows_plaintext: logins.allows_plaintext() && at.is_encrypted != Some(true),
+            names: AllowedHosts { hosts, origin: None },
             logins: Arc::new(logins),
-            callers: Callers::new(services, service),
+            callers: CallerRegistry::new(services, service),
             request_bytes_max: config.broker().ottla_http_request_bytes_max.unsigned_abs() as usize,
             connections: WebConnections::new(connections_max),
             per_ip_max: per_ip_max(services),
@@ -167,14 +167,14 @@ impl WebListener {
 
     /// The URL and whether it requires authentication, for the log.
     pub fn describe(&self) -> String {
-        let scheme = if self.allows_plain { "http" } else { "https" };
-        let also = if self.allows_plain && self.logins.tls().is_some() { ", https also accepted" } else { "" };
+        let scheme = if self.allows_plaintext { "http" } else { "https" };
+        let also = if self.allows_plaintext && self.logins.tls().is_some() { ", https also accepted" } else { "" };
         let login = if self.logins.needs_login() { "authentication required" } else { "no authentication" };
         format!("{scheme}://{} ({login}{also})", self.address)
     }
 
-    pub fn figures(&self) -> WebFigures {
-        WebFigures { connections: self.connections.count(), answers: self.responses.lock().clone() }
+    pub fn figures(&self) -> WebListenerStats {
+        WebListenerStats { connections: self.connections.count(), answers: self.responses.lock().clone() }
     }
 
     async fn accept(self: Arc<Self>, responder: Responder) {
@@ -205,7 +205,7 @@ impl WebClient {
     async fn serve(mut self, mut stream: Box<dyn Duplex>) -> Result<(), String> {
         let first = stream.read_u8().await.map_err(|why| why.to_string())?;
         let connection = Arc::clone(&self.connection);
-        let mut stream: Box<dyn Duplex> = Box::new(WatchedStream { first: Some(first), stream, connection });
+        let mut stream: Box<dyn Duplex> = Box::new(ActivityTrackedStream { first: Some(first), stream, connection });
         if first == HANDSHAKE {
             let tls = self.listener.logins.tls().ok_or(
                 "the client uses HTTPS, but HTTPS is disabled. To enable it, configure TLS on a Kafka listener (see \
@@ -217,7 +217,7 @@ impl WebClient {
         }
         let client = Arc::new(self);
         let response = |head, body| Box::pin(Arc::clone(&client).respond(head, body)) as _;
-        server::speak(&client.listener.env, stream, &client.connection, &response).await
+        server::serve_http(&client.listener.env, stream, &client.connection, &response).await
     }
 
     async fn respond(self: Arc<Self>, head: Parts, body: IncomingBody) -> WebResponse {
@@ -252,31 +252,32 @@ impl WebClient {
         let is_safe = head.method.is_safe();
         let slot = self.slot(Some(&caller))?;
         let request = self.served(head, body, &memory, caller)?;
-        Ok(memory.charge(Arc::clone(service).respond(request).await?, is_safe)?.keeping(slot))
+        Ok(memory.charge(Arc::clone(service).respond(request).await?, is_safe)?.with_guard(slot))
     }
 
     async fn call_site(
         &self,
         site: &Arc<dyn WebSite>,
-        gate: &Arc<SiteGate>,
+        gate: &Arc<SiteAuthState>,
         head: Parts,
         body: IncomingBody,
     ) -> Result<WebResponse, WebError> {
         self.check_encryption()?;
         self.listener.names.check_host(&head.headers)?;
-        if !is_from_elsewhere(&head.method, &head.headers) {
+        if !is_cross_site(&head.method, &head.headers) {
             self.listener.names.check_origin(&head.headers)?;
         }
-        check_address(&head)?;
+        check_url(&head)?;
         let visitor = gate.admit(&head, &self.channel, self.peer).await?;
-        self.connection.set_guest(visitor.caller.is_none());
+        self.connection.set_anonymous(visitor.caller.is_none());
         let skipped = gate.prefix_segments(head.uri.path());
         let is_safe = head.method.is_safe();
-        let memory = visitor.caller.as_ref().map_or_else(|| HttpMemory::of_guests(&self.listener.env), Caller::memory);
+        let memory =
+            visitor.caller.as_ref().map_or_else(|| HttpMemory::for_anonymous(&self.listener.env), Caller::memory);
         let slot = self.slot(visitor.caller.as_ref())?;
         let mut request = self.served(head, body, &memory, visitor)?;
         request.path.drain(..skipped);
-        Ok(memory.charge(Arc::clone(site).respond(request).await, is_safe)?.keeping(slot))
+        Ok(memory.charge(Arc::clone(site).respond(request).await, is_safe)?.with_guard(slot))
     }
 
     /// Prevents a principal from occupying every connection with long-running requests.
@@ -289,7 +290,7 @@ impl WebClient {
     }
 
     fn check_encryption(&self) -> Result<(), WebError> {
-        let is_allowed = self.channel.is_encrypted || self.listener.allows_plain;
+        let is_allowed = self.channel.is_encrypted || self.listener.allows_plaintext;
         is_allowed.then_some(()).ok_or_else(|| WebError::new(400, "This port requires TLS: use https"))
     }
 

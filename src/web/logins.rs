@@ -19,9 +19,9 @@ use crate::response::WebError;
 use ottla_api::{Services, has_user};
 use ottla_base::ids::WallMillis;
 use ottla_broker::principal::Principal;
-use ottla_config::ClientCertificates;
+use ottla_config::SslClientAuth;
 use ottla_security::Secret;
-use ottla_security::bearer::{TokenRules, id_token_holder};
+use ottla_security::bearer::{TokenRules, validate_id_token};
 use ottla_security::listeners::EnabledMechanism;
 use ottla_security::sasl::{SaslMechanism, WRONG_CREDENTIALS};
 use ottla_security::scram::{PasswordClaim, ScramCredential, ScramMechanism};
@@ -29,7 +29,7 @@ use ottla_security::tls::TlsServer;
 
 const KEY: &str = "ottla.http.login.listeners";
 /// The maximum number of verified passwords that are cached.
-const PROVEN_MAX: usize = 4096;
+const VERIFIED_CACHE_MAX: usize = 4096;
 const USER_BYTES_MAX: usize = 1024;
 
 /// The TLS state of a connection.
@@ -42,7 +42,7 @@ pub(crate) struct Channel {
 
 /// A successful authentication, and the credential that keeps it valid.
 #[derive(Clone)]
-pub(crate) struct ProvenLogin {
+pub(crate) struct VerifiedLogin {
     pub principal: Principal,
     pub basis: LoginBasis,
 }
@@ -59,7 +59,7 @@ pub(crate) enum LoginBasis {
 
 /// The credentials that a client presents.
 #[derive(Clone, Copy)]
-pub(crate) enum LoginProof<'a> {
+pub(crate) enum LoginCredentials<'a> {
     /// The value of the `Authorization` header.
     Header(&'a [u8]),
     Password {
@@ -74,62 +74,64 @@ pub(crate) enum LoginProof<'a> {
     },
 }
 
-impl ProvenLogin {
+impl VerifiedLogin {
     /// True if this mechanism accepts this kind of authentication.
-    fn fits(&self, offered: &EnabledMechanism) -> bool {
+    fn fits(&self, offered_mechanisms: &EnabledMechanism) -> bool {
         match &self.basis {
-            LoginBasis::Plain(password) => offered.plain_users.get(&*self.principal.name) == Some(password),
-            LoginBasis::Scram(scram, _) => offered.mechanism == SaslMechanism::Scram(*scram),
-            LoginBasis::Token { .. } => offered.token_rules.is_some(),
+            LoginBasis::Plain(password) => offered_mechanisms.plain_users.get(&*self.principal.name) == Some(password),
+            LoginBasis::Scram(scram, _) => offered_mechanisms.mechanism == SaslMechanism::Scram(*scram),
+            LoginBasis::Token { .. } => offered_mechanisms.token_rules.is_some(),
         }
     }
 }
 
-impl LoginProof<'_> {
+impl LoginCredentials<'_> {
     /// The user name that accompanies a password.
     fn user(self) -> Option<String> {
         match self {
-            LoginProof::Header(header) => Some(basic(std::str::from_utf8(header).ok()?.split_once(' ')?.1.trim())?.0),
-            LoginProof::Password { user, .. } => Some(user.to_owned()),
-            LoginProof::Token(_) | LoginProof::IdToken { .. } => None,
+            LoginCredentials::Header(header) => {
+                Some(decode_basic_auth(std::str::from_utf8(header).ok()?.split_once(' ')?.1.trim())?.0)
+            }
+            LoginCredentials::Password { user, .. } => Some(user.to_owned()),
+            LoginCredentials::Token(_) | LoginCredentials::IdToken { .. } => None,
         }
     }
 }
 
 /// A Kafka listener whose authentication settings the HTTP port uses.
-struct LendingListener {
+struct AuthSourceListener {
     name: String,
     tls: Option<Arc<TlsServer>>,
-    certificates: ClientCertificates,
+    certificates: SslClientAuth,
     has_sasl: bool,
 }
 
 /// The authentication state of one port.
-pub(crate) struct WebLogins {
+pub(crate) struct WebAuthenticator {
     services: Arc<Services>,
     /// The first listener with TLS provides the port's certificate and trust store.
-    listeners: Vec<LendingListener>,
-    believes_unsigned: bool,
+    listeners: Vec<AuthSourceListener>,
+    allows_unsigned_jwt: bool,
     /// Fingerprints of verified SCRAM passwords, cached because deriving a key takes milliseconds.
-    proven: Mutex<BTreeSet<Vec<u8>>>,
+    verified_passwords: Mutex<BTreeSet<Vec<u8>>>,
     /// Only one key is derived at a time, so that wrong passwords use at most one core.
-    deriving: Arc<Semaphore>,
+    key_derivation: Arc<Semaphore>,
 }
 
-impl LendingListener {
+impl AuthSourceListener {
     /// Whether authentication also requires TLS, and whether it also requires a client certificate.
-    fn demands(&self) -> (bool, bool) {
-        (self.needs_login() && self.tls.is_some(), self.has_sasl && self.certificates == ClientCertificates::Required)
+    fn tls_requirements(&self) -> (bool, bool) {
+        (self.needs_login() && self.tls.is_some(), self.has_sasl && self.certificates == SslClientAuth::Required)
     }
 
     fn needs_login(&self) -> bool {
-        self.has_sasl || self.certificates == ClientCertificates::Required
+        self.has_sasl || self.certificates == SslClientAuth::Required
     }
 }
 
-impl WebLogins {
+impl WebAuthenticator {
     /// Selects the listeners whose authentication settings apply. The error is a message for the operator.
-    pub(crate) fn new(services: &Arc<Services>) -> Result<WebLogins, String> {
+    pub(crate) fn new(services: &Arc<Services>) -> Result<WebAuthenticator, String> {
         let config = services.config.load();
         let security = &services.logins.settings;
         let named: Vec<_> = config.broker().ottla_http_login_listeners.iter().map(|name| name.to_uppercase()).collect();
@@ -140,36 +142,48 @@ impl WebLogins {
         let chosen = of_clients().filter(|listener| named.is_empty() || named.contains(&listener.name));
         let lending = chosen.map(|listener| {
             let tls = security.listeners.get(&listener.name).and_then(|of| of.tls.clone());
-            let certificates = tls.as_ref().map_or(ClientCertificates::None, |tls| tls.client_certificates());
-            LendingListener { name: listener.name.clone(), tls, certificates, has_sasl: listener.protocol.has_sasl() }
+            let certificates = tls.as_ref().map_or(SslClientAuth::None, |tls| tls.client_certificates());
+            AuthSourceListener {
+                name: listener.name.clone(),
+                tls,
+                certificates,
+                has_sasl: listener.protocol.has_sasl(),
+            }
         });
         let mut listeners: Vec<_> = lending.collect();
-        if listeners.iter().any(LendingListener::needs_login) {
-            listeners.retain(|one| one.has_sasl || one.certificates != ClientCertificates::None);
+        if listeners.iter().any(AuthSourceListener::needs_login) {
+            listeners.retain(|one| one.has_sasl || one.certificates != SslClientAuth::None);
         }
         // The inter-broker listener is often hidden from the network, and has weaker requirements than the client
         // listeners.
         let between_brokers = config.inter_broker_listener();
-        let of_others = listeners.iter().filter(|one| one.name != between_brokers).map(LendingListener::demands).min();
-        listeners.retain(|one| !named.is_empty() || of_others.is_none_or(|least| one.demands() >= least));
+        let of_others =
+            listeners.iter().filter(|one| one.name != between_brokers).map(AuthSourceListener::tls_requirements).min();
+        listeners.retain(|one| !named.is_empty() || of_others.is_none_or(|least| one.tls_requirements() >= least));
         // The inter-broker listener's certificate is rarely the one that clients trust.
-        listeners.sort_by_key(|one| (one.name == between_brokers, one.certificates == ClientCertificates::None));
+        listeners.sort_by_key(|one| (one.name == between_brokers, one.certificates == SslClientAuth::None));
         let is_unsigned = |one: &EnabledMechanism| one.token_rules.as_ref().is_some_and(|rules| rules.keys.is_none());
         let believes =
-            |one: &LendingListener| security.mechanisms(&one.name).is_some_and(|all| all.iter().any(is_unsigned));
+            |one: &AuthSourceListener| security.mechanisms(&one.name).is_some_and(|all| all.iter().any(is_unsigned));
         // A listener that accepts unsigned tokens may be hidden from the network, and lets anyone impersonate any user.
-        let believes_unsigned = !named.is_empty() || listeners.iter().all(believes);
-        let proven = Mutex::default();
-        let deriving = Arc::new(Semaphore::new(1));
-        Ok(WebLogins { services: Arc::clone(services), listeners, believes_unsigned, proven, deriving })
+        let allows_unsigned_jwt = !named.is_empty() || listeners.iter().all(believes);
+        let verified_passwords = Mutex::default();
+        let key_derivation = Arc::new(Semaphore::new(1));
+        Ok(WebAuthenticator {
+            services: Arc::clone(services),
+            listeners,
+            allows_unsigned_jwt,
+            verified_passwords,
+            key_derivation,
+        })
     }
 
     pub(crate) fn needs_login(&self) -> bool {
-        self.listeners.iter().any(LendingListener::needs_login)
+        self.listeners.iter().any(AuthSourceListener::needs_login)
     }
 
     /// True if any of the listeners does not use TLS.
-    pub(crate) fn allows_plain(&self) -> bool {
+    pub(crate) fn allows_plaintext(&self) -> bool {
         self.listeners.iter().any(|listener| listener.tls.is_none())
     }
 
@@ -179,15 +193,16 @@ impl WebLogins {
     }
 
     /// True if a connection may authenticate with a password or a token.
-    pub(crate) fn takes_credentials(&self, channel: &Channel) -> bool {
-        self.met_by(channel).any(|listener| listener.has_sasl)
+    pub(crate) fn accepts_credentials(&self, channel: &Channel) -> bool {
+        self.eligible_listeners(channel).any(|listener| listener.has_sasl)
     }
 
     /// The principal of a request without credentials.
     pub(crate) fn principal_of(&self, channel: &Channel) -> Result<Principal, WebError> {
-        let (with_sasl, without): (Vec<_>, Vec<_>) = self.met_by(channel).partition(|listener| listener.has_sasl);
+        let (with_sasl, without): (Vec<_>, Vec<_>) =
+            self.eligible_listeners(channel).partition(|listener| listener.has_sasl);
         match &channel.certified {
-            Some(user) if without.iter().any(|listener| self.lends_tls(listener)) => Ok(Principal::user(user)),
+            Some(user) if without.iter().any(|listener| self.provides_tls(listener)) => Ok(Principal::user(user)),
             _ if !self.needs_login() => Ok(Principal::anonymous()),
             _ if with_sasl.is_empty() => Err(WebError::new(40101, "Unauthorized: a client certificate is required")),
             _ => Err(WebError::new(40101, "Unauthorized: send Kafka credentials with Basic or Bearer auth")),
@@ -195,24 +210,29 @@ impl WebLogins {
     }
 
     /// Verifies a password or a token. A rejection is returned after a delay.
-    pub(crate) async fn prove(
+    pub(crate) async fn verify_credentials(
         &self,
         channel: &Channel,
         peer: SocketAddr,
-        proof: LoginProof<'_>,
-    ) -> Result<ProvenLogin, WebError> {
-        let offered = self.offered(channel);
-        let proven = match proof {
-            LoginProof::Header(header) => self.by_header(&offered, header).await,
-            LoginProof::Password { user, password } => self.by_password(&offered, user, password).await,
-            LoginProof::Token(token) => self.by_token(&offered, token, None),
-            LoginProof::IdToken { token, client_id } => self.by_token(&offered, token, Some(client_id)),
+        proof: LoginCredentials<'_>,
+    ) -> Result<VerifiedLogin, WebError> {
+        let offered_mechanisms = self.offered_mechanisms(channel);
+        let verified_passwords = match proof {
+            LoginCredentials::Header(header) => self.verify_header(&offered_mechanisms, header).await,
+            LoginCredentials::Password { user, password } => {
+                self.by_password(&offered_mechanisms, user, password).await
+            }
+            LoginCredentials::Token(token) => self.by_token(&offered_mechanisms, token, None),
+            LoginCredentials::IdToken { token, client_id } => {
+                self.by_token(&offered_mechanisms, token, Some(client_id))
+            }
         };
-        let listener = self.met_by(channel).find(|listener| listener.has_sasl).map(|listener| &*listener.name);
-        match proven {
+        let listener =
+            self.eligible_listeners(channel).find(|listener| listener.has_sasl).map(|listener| &*listener.name);
+        match verified_passwords {
             Ok(login) => Ok(login),
             Err(why) => {
-                self.services.note_failed_web_login(peer.ip(), &offered, proof.user().as_deref(), &why);
+                self.services.note_failed_web_login(peer.ip(), &offered_mechanisms, proof.user().as_deref(), &why);
                 Err(self.refuse(listener, peer, &why).await)
             }
         }
@@ -220,7 +240,7 @@ impl WebLogins {
 
     /// True unless the user's credential has changed, the token has expired, or this connection does not accept this
     /// kind of authentication.
-    pub(crate) fn holds(&self, login: &ProvenLogin, channel: &Channel) -> bool {
+    pub(crate) fn holds(&self, login: &VerifiedLogin, channel: &Channel) -> bool {
         let is_current = match &login.basis {
             LoginBasis::Plain(_) => true,
             LoginBasis::Scram(mechanism, credential) => {
@@ -229,12 +249,12 @@ impl WebLogins {
             }
             LoginBasis::Token { expires_ms } => self.services.env.wall_ms() < *expires_ms,
         };
-        is_current && self.offered(channel).iter().any(|offered| login.fits(offered))
+        is_current && self.offered_mechanisms(channel).iter().any(|offered_mechanisms| login.fits(offered_mechanisms))
     }
 
     /// The mechanisms that a connection may use.
-    pub(crate) fn offered(&self, channel: &Channel) -> Vec<EnabledMechanism> {
-        self.mechanisms_of(self.met_by(channel))
+    pub(crate) fn offered_mechanisms(&self, channel: &Channel) -> Vec<EnabledMechanism> {
+        self.mechanisms_of(self.eligible_listeners(channel))
     }
 
     /// The validation rules of the first listener that verifies signed tokens.
@@ -243,83 +263,99 @@ impl WebLogins {
         rules.into_iter().find(|rules| rules.keys.is_some())
     }
 
-    fn mechanisms_of<'a>(&self, listeners: impl Iterator<Item = &'a LendingListener>) -> Vec<EnabledMechanism> {
+    fn mechanisms_of<'a>(&self, listeners: impl Iterator<Item = &'a AuthSourceListener>) -> Vec<EnabledMechanism> {
         let with_sasl = listeners.filter(|listener| listener.has_sasl);
-        let offered = with_sasl.filter_map(|listener| self.services.logins.settings.mechanisms(&listener.name));
-        offered.flat_map(|mechanisms| mechanisms.to_vec()).collect()
+        let offered_mechanisms =
+            with_sasl.filter_map(|listener| self.services.logins.settings.mechanisms(&listener.name));
+        offered_mechanisms.flat_map(|mechanisms| mechanisms.to_vec()).collect()
     }
 
     /// The listeners whose requirements a connection meets.
-    fn met_by(&self, channel: &Channel) -> impl Iterator<Item = &LendingListener> {
+    fn eligible_listeners(&self, channel: &Channel) -> impl Iterator<Item = &AuthSourceListener> {
         self.listeners.iter().filter(move |listener| {
-            let has_certificate = channel.certified.is_some() && self.lends_tls(listener);
+            let has_certificate = channel.certified.is_some() && self.provides_tls(listener);
             (listener.tls.is_none() || channel.is_encrypted)
-                && (listener.certificates != ClientCertificates::Required || has_certificate)
+                && (listener.certificates != SslClientAuth::Required || has_certificate)
         })
     }
 
-    fn lends_tls(&self, listener: &LendingListener) -> bool {
+    fn provides_tls(&self, listener: &AuthSourceListener) -> bool {
         listener.tls.as_ref().zip(self.tls()).is_some_and(|(its, used)| Arc::ptr_eq(its, used))
     }
 
     /// Authenticates with an `Authorization` header. The error is for the log, as are those of the next two methods.
-    async fn by_header(&self, offered: &[EnabledMechanism], header: &[u8]) -> Result<ProvenLogin, String> {
+    async fn verify_header(
+        &self,
+        offered_mechanisms: &[EnabledMechanism],
+        header: &[u8],
+    ) -> Result<VerifiedLogin, String> {
         let header = std::str::from_utf8(header).unwrap_or_default();
         match header.split_once(' ').map(|(scheme, proof)| (scheme.to_ascii_lowercase(), proof.trim())) {
             Some((scheme, proof)) if scheme == "basic" => {
-                let (user, password) = basic(proof).ok_or("Basic credentials must be base64-encoded user:password")?;
-                self.by_password(offered, &user, &password).await
+                let (user, password) =
+                    decode_basic_auth(proof).ok_or("Basic credentials must be base64-encoded user:password")?;
+                self.by_password(offered_mechanisms, &user, &password).await
             }
-            Some((scheme, token)) if scheme == "bearer" => self.by_token(offered, token, None),
+            Some((scheme, token)) if scheme == "bearer" => self.by_token(offered_mechanisms, token, None),
             _ => Err("unsupported Authorization scheme: expected Basic or Bearer".into()),
         }
     }
 
     fn by_token(
         &self,
-        offered: &[EnabledMechanism],
+        offered_mechanisms: &[EnabledMechanism],
         token: &str,
         audience: Option<&str>,
-    ) -> Result<ProvenLogin, String> {
-        let rules = offered.iter().filter_map(|mechanism| mechanism.token_rules.as_ref());
-        let rules = rules.filter(|rules| rules.keys.is_some() || self.believes_unsigned);
+    ) -> Result<VerifiedLogin, String> {
+        let rules = offered_mechanisms.iter().filter_map(|mechanism| mechanism.token_rules.as_ref());
+        let rules = rules.filter(|rules| rules.keys.is_some() || self.allows_unsigned_jwt);
         let now_ms = self.services.env.wall_ms();
         let holders = rules.map(|rules| match audience {
-            Some(id) => id_token_holder(rules, token, id, now_ms),
+            Some(id) => validate_id_token(rules, token, id, now_ms),
             None => rules.holder(token, now_ms),
         });
         let holder = holders
             .reduce(Result::or)
             .ok_or_else(|| format!("bearer tokens require OAUTHBEARER on a listener in {KEY}"))??;
         let basis = LoginBasis::Token { expires_ms: holder.expires_ms };
-        Ok(ProvenLogin { principal: Principal::of_token(&holder), basis })
+        Ok(VerifiedLogin { principal: Principal::of_token(&holder), basis })
     }
 
     async fn by_password(
         &self,
-        offered: &[EnabledMechanism],
+        offered_mechanisms: &[EnabledMechanism],
         user: &str,
         password: &str,
-    ) -> Result<ProvenLogin, String> {
+    ) -> Result<VerifiedLogin, String> {
         if user.len() > USER_BYTES_MAX {
             return Err(format!("the username is too long ({} bytes)", user.len()));
         }
-        let basis = match offered.iter().find(|one| one.has_plain_user(user, password)) {
+        let basis = match offered_mechanisms.iter().find(|one| one.has_plain_user(user, password)) {
             Some(plain) => plain.plain_users.get(user).cloned().map(LoginBasis::Plain),
-            None => self.by_scram(offered, user, password).await,
+            None => self.verify_scram(offered_mechanisms, user, password).await,
         };
         // An unknown name may be a password that was typed into the wrong field.
-        let who =
-            || if has_user(&self.services, offered, user) { format!("{user:?}") } else { "an unknown user".into() };
+        let who = || {
+            if has_user(&self.services, offered_mechanisms, user) {
+                format!("{user:?}")
+            } else {
+                "an unknown user".into()
+            }
+        };
         let basis = basis.ok_or_else(|| format!("{WRONG_CREDENTIALS} for {}", who()))?;
-        Ok(ProvenLogin { principal: Principal::user(user), basis })
+        Ok(VerifiedLogin { principal: Principal::user(user), basis })
     }
 
-    async fn by_scram(&self, offered: &[EnabledMechanism], user: &str, password: &str) -> Option<LoginBasis> {
+    async fn verify_scram(
+        &self,
+        offered_mechanisms: &[EnabledMechanism],
+        user: &str,
+        password: &str,
+    ) -> Option<LoginBasis> {
         let image = self.services.metadata.image();
         let key = &self.services.logins.fake_salt_key;
         let is_offered =
-            |scram: &ScramMechanism| offered.iter().any(|one| one.mechanism == SaslMechanism::Scram(*scram));
+            |scram: &ScramMechanism| offered_mechanisms.iter().any(|one| one.mechanism == SaslMechanism::Scram(*scram));
         let claims = [ScramMechanism::Sha256, ScramMechanism::Sha512].into_iter().filter(is_offered).map(|scram| {
             let credential = image.scram_credentials.get(user, scram).cloned();
             let basis = credential.clone().map(|credential| LoginBasis::Scram(scram, credential));
@@ -327,13 +363,16 @@ impl WebLogins {
         });
         let claims: Vec<_> = claims.collect();
         let known = || {
-            let proven = self.proven.lock();
-            claims.iter().find(|(claim, _)| proven.contains(&claim.fingerprint)).and_then(|(_, basis)| basis.clone())
+            let verified_passwords = self.verified_passwords.lock();
+            claims
+                .iter()
+                .find(|(claim, _)| verified_passwords.contains(&claim.fingerprint))
+                .and_then(|(_, basis)| basis.clone())
         };
         if claims.is_empty() || known().is_some() {
             return known();
         }
-        let turn = Arc::clone(&self.deriving).acquire_owned().await;
+        let turn = Arc::clone(&self.key_derivation).acquire_owned().await;
         if let Some(basis) = known() {
             return Some(basis);
         }
@@ -341,11 +380,11 @@ impl WebLogins {
         let derive = move || (claims.into_iter().find(|(claim, _)| claim.is_right()), turn);
         let (right, _turn) = self.services.env.blocking(derive).await;
         let (right, basis) = right?;
-        let mut proven = self.proven.lock();
-        if proven.len() >= PROVEN_MAX {
-            proven.pop_first();
+        let mut verified_passwords = self.verified_passwords.lock();
+        if verified_passwords.len() >= VERIFIED_CACHE_MAX {
+            verified_passwords.pop_first();
         }
-        proven.insert(right.fingerprint);
+        verified_passwords.insert(right.fingerprint);
         basis
     }
 
@@ -360,7 +399,7 @@ impl WebLogins {
 }
 
 /// Decodes the user name and password of Basic authentication. Some clients send them in Latin-1.
-fn basic(proof: &str) -> Option<(String, String)> {
+fn decode_basic_auth(proof: &str) -> Option<(String, String)> {
     let bytes = BASE64.decode(proof.trim_end_matches('=')).ok()?;
     let text =
         String::from_utf8(bytes).unwrap_or_else(|other| other.as_bytes().iter().map(|b| char::from(*b)).collect());
@@ -379,10 +418,11 @@ mod tests {
             plain_users: Arc::new([(user.to_owned(), Secret(password.into()))].into()),
             token_rules: None,
         };
-        let mut login = ProvenLogin { principal: Principal::user("a"), basis: LoginBasis::Plain(Secret("old".into())) };
-        let offered = [plain("a", "old"), plain("a", "new"), plain("b", "old")];
-        assert_eq!(offered.each_ref().map(|one| login.fits(one)), [true, false, false]);
+        let mut login =
+            VerifiedLogin { principal: Principal::user("a"), basis: LoginBasis::Plain(Secret("old".into())) };
+        let offered_mechanisms = [plain("a", "old"), plain("a", "new"), plain("b", "old")];
+        assert_eq!(offered_mechanisms.each_ref().map(|one| login.fits(one)), [true, false, false]);
         login.basis = LoginBasis::Token { expires_ms: i64::MAX };
-        assert!(!login.fits(&offered[0]));
+        assert!(!login.fits(&offered_mechanisms[0]));
     }
 }

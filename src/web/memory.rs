@@ -45,7 +45,7 @@ impl HttpMemory {
     }
 
     /// The share that all unauthenticated clients use together.
-    pub(crate) fn of_guests(env: &Env) -> HttpMemory {
+    pub(crate) fn for_anonymous(env: &Env) -> HttpMemory {
         HttpMemory::new(env, &"guests".into())
     }
 

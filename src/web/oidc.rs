@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
-use crate::logins::LoginProof;
+use crate::logins::LoginCredentials;
 use ottla_base::env::Env;
 use ottla_peer::web::{self, WebRequest};
 use ottla_security::Secret;
@@ -130,11 +130,11 @@ impl OidcProvider {
     }
 
     /// The token that identifies the user. `None` if that is the ID token and the provider did not send one.
-    pub(crate) fn proof<'a>(&'a self, issued: &'a IssuedTokens) -> Option<LoginProof<'a>> {
+    pub(crate) fn proof<'a>(&'a self, issued: &'a IssuedTokens) -> Option<LoginCredentials<'a>> {
         let is_opaque = issued.access_token.split('.').count() != 3;
         match is_opaque || self.client.prefers_id_token {
-            true => Some(LoginProof::IdToken { token: issued.id_token.as_ref()?, client_id: &self.client.id }),
-            false => Some(LoginProof::Token(&issued.access_token)),
+            true => Some(LoginCredentials::IdToken { token: issued.id_token.as_ref()?, client_id: &self.client.id }),
+            false => Some(LoginCredentials::Token(&issued.access_token)),
         }
     }
 

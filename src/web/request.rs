@@ -18,13 +18,13 @@ use ottla_base::memory::FairPermit;
 use ottla_security::acl::{Operation, ResourceType};
 
 /// The timeout for reading a whole body, including the wait for memory.
-const WHOLE_TIMEOUT: Duration = Duration::from_secs(30);
+const BODY_READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// After stalling for this long, an upload keeps only the memory for the bytes that it has sent.
-const STALL: Duration = Duration::from_millis(250);
+const STALL_TIMEOUT: Duration = Duration::from_millis(250);
 /// The copies of a body in memory: the body itself, its parsed form, its decoded form, and the batch built from it.
 const COPIES: usize = 4;
 /// The maximum number of path segments and query parameters in a URL. Each uses memory that is not reserved.
-const ADDRESS_PARTS_MAX: usize = 1000;
+const URL_PARTS_MAX: usize = 1000;
 
 /// A request from an authenticated caller or, for a site, from a visitor who may not be logged in.
 pub struct ServedRequest<C = Caller> {
@@ -59,7 +59,7 @@ pub struct RequestBody {
 
 impl<C> ServedRequest<C> {
     pub(crate) fn new(head: Parts, body: RequestBody, caller: C, is_encrypted: bool) -> Result<Self, WebError> {
-        check_address(&head)?;
+        check_url(&head)?;
         Ok(ServedRequest {
             method: head.method,
             path: segments(head.uri.path())?,
@@ -158,8 +158,8 @@ impl RequestBody {
     pub async fn whole(&mut self, cost: fn(&[u8]) -> usize) -> Result<Bytes, WebError> {
         let env = self.memory.env().clone();
         let mut permit = self.memory.empty_permit();
-        let late = || WebError::new(408, format!("The request body was not received within {WHOLE_TIMEOUT:?}"));
-        let body = env.timeout(WHOLE_TIMEOUT, self.collect(&mut permit)).await.ok_or_else(late)??;
+        let late = || WebError::new(408, format!("The request body was not received within {BODY_READ_TIMEOUT:?}"));
+        let body = env.timeout(BODY_READ_TIMEOUT, self.collect(&mut permit)).await.ok_or_else(late)??;
         let (cost, body) = match body.len() > UNCOUNTED_BYTES {
             true => self.memory.compute(move || (cost(&body), body)).await,
             false => (cost(&body), body),
@@ -216,12 +216,12 @@ impl RequestBody {
     /// Reads the whole body. It waits for memory while holding none, so that concurrent uploads do not starve each
     /// other.
     async fn collect(&mut self, permit: &mut FairPermit) -> Result<Vec<u8>, WebError> {
-        let announced = self.incoming.announced_bytes();
+        let announced = self.incoming.declared_bytes();
         self.check_size(announced)?;
         self.memory.resize(permit, COPIES * announced, WAIT_MAX).await?;
         let mut whole = Vec::with_capacity(announced);
         loop {
-            let Some(chunk) = self.memory.env().timeout(STALL, self.incoming.chunk()).await else {
+            let Some(chunk) = self.memory.env().timeout(STALL_TIMEOUT, self.incoming.chunk()).await else {
                 permit.force(permit.amount().min(whole.len()));
                 continue;
             };
@@ -240,13 +240,13 @@ impl RequestBody {
     }
 }
 
-pub(crate) fn check_address(head: &Parts) -> Result<(), WebError> {
+pub(crate) fn check_url(head: &Parts) -> Result<(), WebError> {
     let address = head.uri.path_and_query().map_or("", |address| address.as_str());
     match address.matches(['/', '&']).count() {
-        ..=ADDRESS_PARTS_MAX => Ok(()),
+        ..=URL_PARTS_MAX => Ok(()),
         _ => Err(WebError::new(
             414,
-            format!("The URL has more than {ADDRESS_PARTS_MAX} path segments and query parameters in total"),
+            format!("The URL has more than {URL_PARTS_MAX} path segments and query parameters in total"),
         )),
     }
 }

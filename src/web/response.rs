@@ -101,7 +101,7 @@ impl WebResponse {
     }
 
     /// Keeps `guard` alive for as long as the body is streaming.
-    pub(crate) fn keeping(self, guard: impl Send + 'static) -> WebResponse {
+    pub(crate) fn with_guard(self, guard: impl Send + 'static) -> WebResponse {
         if self.is_whole() {
             return self;
         }

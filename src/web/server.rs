@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use tokio::io::AsyncWriteExt;
 use tokio::task::JoinHandle;
 
-use crate::connection::{WatchedStream, WebConnection, WebConnections};
+use crate::connection::{ActivityTrackedStream, WebConnection, WebConnections};
 use crate::memory::{HttpMemory, UNCOUNTED_BYTES};
 use crate::request::{RequestBody, ServedRequest};
 use crate::response::{WebError, WebResponse};
@@ -69,15 +69,16 @@ pub fn serve_plain(
             let env = env.clone();
             let respond = Arc::clone(&respond);
             Box::pin(async move {
-                let stream = Box::new(WatchedStream { first: None, stream, connection: Arc::clone(&connection) });
+                let stream =
+                    Box::new(ActivityTrackedStream { first: None, stream, connection: Arc::clone(&connection) });
                 let response = |head, body| {
-                    let body = RequestBody::new(body, &HttpMemory::of_guests(&env), UNCOUNTED_BYTES);
+                    let body = RequestBody::new(body, &HttpMemory::for_anonymous(&env), UNCOUNTED_BYTES);
                     match ServedRequest::new(head, body, (), false) {
                         Ok(request) => respond(request),
                         Err(error) => Box::pin(async move { WebResponse::new(400, "text/plain", error.message) }),
                     }
                 };
-                speak(&env, stream, &connection, &response).await
+                serve_http(&env, stream, &connection, &response).await
             }) as _
         };
         // At normal priority: liveness probes must get a response on a saturated node.
@@ -126,7 +127,7 @@ pub(crate) async fn accept(
 }
 
 /// Responds to the requests of one connection.
-pub(crate) async fn speak(
+pub(crate) async fn serve_http(
     env: &Env,
     mut stream: Box<dyn Duplex>,
     connection: &WebConnection,
@@ -144,7 +145,7 @@ pub(crate) async fn speak(
                 // Otherwise the client would send its next request on a connection that is closing.
                 response.0.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
             }
-            Ok::<_, Infallible>(response.keeping(in_progress).0)
+            Ok::<_, Infallible>(response.with_guard(in_progress).0)
         }
     });
     let served =
@@ -168,7 +169,7 @@ impl IncomingBody {
     }
 
     /// The remaining bytes according to `Content-Length`; 0 without that header.
-    pub(crate) fn announced_bytes(&self) -> usize {
+    pub(crate) fn declared_bytes(&self) -> usize {
         usize::try_from(self.0.lock().size_hint().lower()).unwrap_or(usize::MAX)
     }
 
@@ -185,7 +186,7 @@ impl IncomingBody {
             }
             Some(())
         };
-        let is_short = self.announced_bytes() <= DISCARDED_BYTES_MAX;
+        let is_short = self.declared_bytes() <= DISCARDED_BYTES_MAX;
         is_short && env.timeout(DISCARD_TIMEOUT, discarded).await.flatten().is_some()
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::logins::{LoginBasis, ProvenLogin};
+use crate::logins::{LoginBasis, VerifiedLogin};
 use crate::oidc::ProviderGrant;
 use ottla_base::ids::WallMillis;
 use ottla_security::bearer::code_challenge;
@@ -24,7 +24,7 @@ pub(crate) struct BrowserSessions {
 }
 
 struct BrowserSession {
-    login: ProvenLogin,
+    login: VerifiedLogin,
     grant: Option<ProviderGrant>,
     began: Instant,
 }
@@ -34,14 +34,14 @@ impl BrowserSessions {
         BrowserSessions { lifetime, open: BTreeMap::new() }
     }
 
-    pub(crate) fn begin(&mut self, id: &str, login: ProvenLogin, grant: Option<ProviderGrant>, now: Instant) {
+    pub(crate) fn begin(&mut self, id: &str, login: VerifiedLogin, grant: Option<ProviderGrant>, now: Instant) {
         if self.open.len() >= SESSIONS_MAX {
-            self.make_room(now);
+            self.evict_sessions(now);
         }
         self.open.insert(code_challenge(id), BrowserSession { login, grant, began: now });
     }
 
-    pub(crate) fn login(&self, id: &str, now: Instant) -> Option<ProvenLogin> {
+    pub(crate) fn login(&self, id: &str, now: Instant) -> Option<VerifiedLogin> {
         let session = self.open.get(&code_challenge(id)).filter(|session| now < session.began + self.lifetime)?;
         Some(session.login.clone())
     }
@@ -54,7 +54,7 @@ impl BrowserSessions {
     }
 
     /// Replaces a session's login. The session keeps its user and its expiry time.
-    pub(crate) fn renew(&mut self, id: &str, login: ProvenLogin) {
+    pub(crate) fn renew(&mut self, id: &str, login: VerifiedLogin) {
         let session = self.open.get_mut(&code_challenge(id));
         if let Some(session) = session.filter(|session| session.login.principal.name == login.principal.name) {
             session.login = login;
@@ -66,7 +66,7 @@ impl BrowserSessions {
         self.open.remove(&code_challenge(id))?.grant
     }
 
-    fn make_room(&mut self, now: Instant) {
+    fn evict_sessions(&mut self, now: Instant) {
         self.open.retain(|_, session| now < session.began + self.lifetime);
         let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
         self.open.values().for_each(|session| *counts.entry(&session.login.principal.name).or_default() += 1);
@@ -84,8 +84,8 @@ mod tests {
 
     const HOUR: Duration = Duration::from_secs(3600);
 
-    fn login(user: &str, expires_ms: WallMillis) -> ProvenLogin {
-        ProvenLogin { principal: Principal::user(user), basis: LoginBasis::Token { expires_ms } }
+    fn login(user: &str, expires_ms: WallMillis) -> VerifiedLogin {
+        VerifiedLogin { principal: Principal::user(user), basis: LoginBasis::Token { expires_ms } }
     }
 
     #[test]

@@ -11,9 +11,9 @@ use futures_util::FutureExt;
 use hyper::http::request::Parts;
 use parking_lot::Mutex;
 
-use crate::browsers::is_from_elsewhere;
-use crate::caller::{Caller, Callers};
-use crate::logins::{Channel, LoginBasis, LoginProof, ProvenLogin, WebLogins};
+use crate::browsers::is_cross_site;
+use crate::caller::{Caller, CallerRegistry};
+use crate::logins::{Channel, LoginBasis, LoginCredentials, VerifiedLogin, WebAuthenticator};
 use crate::oidc::{GrantedTokens, OidcClient, OidcProvider, ProviderGrant};
 use crate::request::{ServedRequest, WebQuery, cookie, scheme};
 use crate::response::WebError;
@@ -24,7 +24,7 @@ use ottla_config::PublicUrl;
 use ottla_security::sasl::SaslMechanism;
 
 /// How long a user may take to log in at the identity provider.
-const PROVIDER_SECONDS_MAX: u32 = 600;
+const OIDC_LOGIN_MAX_SECONDS: u32 = 600;
 /// How long a refresh extends a session if the provider states no lifetime.
 const ASSUMED_LIFETIME_MS: i64 = 300_000;
 
@@ -39,10 +39,10 @@ pub struct SiteSettings {
 }
 
 /// State shared by the visitors of one port.
-pub struct SiteGate {
+pub struct SiteAuthState {
     env: Env,
-    logins: Arc<WebLogins>,
-    callers: Arc<Callers>,
+    logins: Arc<WebAuthenticator>,
+    callers: Arc<CallerRegistry>,
     url: Option<PublicUrl>,
     provider: Option<OidcProvider>,
     sessions: Mutex<BrowserSessions>,
@@ -58,8 +58,8 @@ pub struct Visitor {
     /// proxy may add any prefix.
     pub root: String,
     /// True if the visitor followed a link from another site, so that the browser withheld the session cookie.
-    pub is_from_elsewhere: bool,
-    gate: Arc<SiteGate>,
+    pub is_cross_site: bool,
+    gate: Arc<SiteAuthState>,
     channel: Channel,
     peer: SocketAddr,
     /// Scheme, host and port, as the browser sees them.
@@ -71,22 +71,22 @@ pub struct Visitor {
 
 /// The login methods that a visitor can use on this connection. A client certificate needs no login page.
 #[derive(Clone, Copy, Debug)]
-pub struct LoginWays {
+pub struct WebLoginMethods {
     pub by_password: bool,
     pub by_provider: bool,
     pub by_token: bool,
 }
 
-impl SiteGate {
+impl SiteAuthState {
     pub(crate) fn new(
         env: &Env,
-        logins: &Arc<WebLogins>,
-        callers: &Arc<Callers>,
+        logins: &Arc<WebAuthenticator>,
+        callers: &Arc<CallerRegistry>,
         settings: SiteSettings,
         port: u16,
-    ) -> Result<SiteGate, String> {
+    ) -> Result<SiteAuthState, String> {
         let provider = settings.oidc.map(|client| OidcProvider::new(env, client, logins.token_rules().as_deref()));
-        Ok(SiteGate {
+        Ok(SiteAuthState {
             env: env.clone(),
             logins: Arc::clone(logins),
             callers: Arc::clone(callers),
@@ -107,7 +107,7 @@ impl SiteGate {
         let mut visitor = Visitor {
             caller: None,
             root: self.root(head.uri.path()),
-            is_from_elsewhere: is_from_elsewhere(&head.method, &head.headers),
+            is_cross_site: is_cross_site(&head.method, &head.headers),
             gate: Arc::clone(self),
             channel: channel.clone(),
             peer,
@@ -115,7 +115,7 @@ impl SiteGate {
             session: None,
             has_session: false,
         };
-        if visitor.is_from_elsewhere {
+        if visitor.is_cross_site {
             return Ok(visitor);
         }
         let authorization = head.headers.get("authorization").map(|value| value.as_bytes());
@@ -140,7 +140,7 @@ impl SiteGate {
     }
 
     /// The login of a session that is still valid. A token that is about to expire is refreshed first.
-    async fn resume(self: Arc<Self>, id: String, channel: Channel, peer: SocketAddr) -> Option<ProvenLogin> {
+    async fn resume(self: Arc<Self>, id: String, channel: Channel, peer: SocketAddr) -> Option<VerifiedLogin> {
         let began = self.env.now();
         self.sessions.lock().login(&id, began)?;
         let due = self.sessions.lock().due(&id, self.env.wall_ms());
@@ -177,12 +177,17 @@ impl SiteGate {
         let issued = provider.refresh(token).await?;
         granted.update(&issued);
         let login = match provider.proof(&issued) {
-            Some(proof) => self.logins.prove(channel, peer, proof).await.map_err(|refused| refused.message)?,
+            Some(proof) => {
+                self.logins.verify_credentials(channel, peer, proof).await.map_err(|refused| refused.message)?
+            }
             // A refresh need not return an ID token.
             None => {
                 let lifetime_ms = issued.lifetime_ms().unwrap_or(ASSUMED_LIFETIME_MS);
                 let basis = LoginBasis::Token { expires_ms: self.env.wall_ms().saturating_add(lifetime_ms) };
-                ProvenLogin { basis, ..self.sessions.lock().login(id, self.env.now()).ok_or("the session has ended")? }
+                VerifiedLogin {
+                    basis,
+                    ..self.sessions.lock().login(id, self.env.now()).ok_or("the session has ended")?
+                }
             }
         };
         self.sessions.lock().renew(id, login);
@@ -216,12 +221,13 @@ impl SiteGate {
 }
 
 impl Visitor {
-    pub fn login_ways(&self) -> LoginWays {
-        let offered = self.gate.logins.offered(&self.channel);
-        let by_token = offered.iter().any(|one| one.token_rules.is_some());
-        let by_password =
-            offered.iter().any(|one| matches!(one.mechanism, SaslMechanism::Plain | SaslMechanism::Scram(_)));
-        LoginWays { by_password, by_token, by_provider: by_token && self.gate.provider.is_some() }
+    pub fn login_methods(&self) -> WebLoginMethods {
+        let offered_mechanisms = self.gate.logins.offered_mechanisms(&self.channel);
+        let by_token = offered_mechanisms.iter().any(|one| one.token_rules.is_some());
+        let by_password = offered_mechanisms
+            .iter()
+            .any(|one| matches!(one.mechanism, SaslMechanism::Plain | SaslMechanism::Scram(_)));
+        WebLoginMethods { by_password, by_token, by_provider: by_token && self.gate.provider.is_some() }
     }
 
     /// True if there is a session to end.
@@ -231,27 +237,27 @@ impl Visitor {
 
     /// Starts a session, and returns its `Set-Cookie` header.
     pub async fn log_in(&self, user: &str, password: &str) -> Result<String, WebError> {
-        Ok(self.begin(self.prove(LoginProof::Password { user, password }).await?, None))
+        Ok(self.begin(self.verify_credentials(LoginCredentials::Password { user, password }).await?, None))
     }
 
     /// Like [`Visitor::log_in`], but with a token. The session lasts until the token expires.
     pub async fn log_in_by_token(&self, token: &str) -> Result<String, WebError> {
-        Ok(self.begin(self.prove(LoginProof::Token(token)).await?, None))
+        Ok(self.begin(self.verify_credentials(LoginCredentials::Token(token)).await?, None))
     }
 
     /// The identity provider's login page, and a `Set-Cookie` header that binds the provider's response to this
-    /// browser. `next` is returned later by [`Visitor::return_from_provider`].
-    pub async fn leave_for_provider(&self, next: &str) -> Result<(String, String), WebError> {
-        let state = self.secret_text();
-        let verifier = self.secret_text();
+    /// browser. `next` is returned later by [`Visitor::finish_oidc_login`].
+    pub async fn start_oidc_login(&self, next: &str) -> Result<(String, String), WebError> {
+        let state = self.random_secret();
+        let verifier = self.random_secret();
         let url = self.provider()?.login_url(&self.redirect_uri(), &state, &verifier).await.map_err(unreachable)?;
         // The redirect back starts on the provider's site, so the browser would not send a `SameSite=Strict` cookie.
-        let kept = format!("{state}.{verifier}.{}; Max-Age={PROVIDER_SECONDS_MAX}", encode_segment(next));
+        let kept = format!("{state}.{verifier}.{}; Max-Age={OIDC_LOGIN_MAX_SECONDS}", encode_segment(next));
         Ok((url, self.cookie_for("login", &kept, "Lax")))
     }
 
     /// Starts a session from the provider's response. Returns its `Set-Cookie` header, and `next`.
-    pub async fn return_from_provider(request: &SiteRequest) -> Result<(String, String), WebError> {
+    pub async fn finish_oidc_login(request: &SiteRequest) -> Result<(String, String), WebError> {
         let visitor = &request.caller;
         let query = &request.query;
         let kept: Vec<_> = request.cookie(&visitor.cookie_name("login")).unwrap_or_default().splitn(3, '.').collect();
@@ -267,7 +273,7 @@ impl Visitor {
         let refused = "The broker rejected the identity provider's token. See the broker log for details";
         let opaque = "The identity provider returned no ID token: add openid to ottla.console.oidc.scope";
         let proof = visitor.provider()?.proof(&issued).ok_or_else(|| WebError::new(401, opaque))?;
-        let login = visitor.prove(proof).await.map_err(|_| WebError::new(401, refused))?;
+        let login = visitor.verify_credentials(proof).await.map_err(|_| WebError::new(401, refused))?;
         let mut granted = GrantedTokens::default();
         granted.update(&issued);
         let next = WebQuery::parse(&format!("next={next}")).get("next").unwrap_or_default().to_owned();
@@ -304,13 +310,13 @@ impl Visitor {
         format!("{name}={value}; Path={path}; HttpOnly; SameSite={same_site}{secure}")
     }
 
-    async fn prove(&self, proof: LoginProof<'_>) -> Result<ProvenLogin, WebError> {
-        self.gate.logins.prove(&self.channel, self.peer, proof).await
+    async fn verify_credentials(&self, proof: LoginCredentials<'_>) -> Result<VerifiedLogin, WebError> {
+        self.gate.logins.verify_credentials(&self.channel, self.peer, proof).await
     }
 
-    fn begin(&self, login: ProvenLogin, grant: Option<ProviderGrant>) -> String {
+    fn begin(&self, login: VerifiedLogin, grant: Option<ProviderGrant>) -> String {
         tracing::info!(principal = ?login.principal.to_string(), peer = %self.peer, "logged in to the console");
-        let id = self.secret_text();
+        let id = self.random_secret();
         let mut sessions = self.gate.sessions.lock();
         self.session.iter().for_each(|earlier| drop(sessions.end(earlier)));
         sessions.begin(&id, login, grant, self.gate.env.now());
@@ -326,7 +332,7 @@ impl Visitor {
         format!("{}{}/oidc", self.origin, self.gate.prefix())
     }
 
-    fn secret_text(&self) -> String {
+    fn random_secret(&self) -> String {
         self.gate.env.random_text() + &self.gate.env.random_text()
     }
 }

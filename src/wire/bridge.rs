@@ -47,7 +47,7 @@ const ROWS: &[(i16, i16, i16)] = &[
 ];
 
 /// The non-zero implied values of the fields that dropped versions lack, by Kafka's field names.
-const IMPLIED: &[(&str, &[u8])] = &[
+const IMPLIED_VALUES: &[(&str, &[u8])] = &[
     ("generation_id_or_member_epoch", &(-1_i32).to_be_bytes()),
     ("retention_time_ms", &(-1_i64).to_be_bytes()),
     ("current_leader_epoch", &(-1_i32).to_be_bytes()),
@@ -106,7 +106,7 @@ pub const ONGOING_PRODUCER_ID: u32 = PRIVATE + 13;
 pub const ONGOING_PRODUCER_EPOCH: u32 = PRIVATE + 14;
 
 /// The fields that are carried, by Kafka's names.
-const CARRIED: &[(&str, u32)] = &[
+const CARRIED_FIELDS: &[(&str, u32)] = &[
     ("topic_id", TOPIC_ID),
     ("is_cordoned", IS_CORDONED),
     ("ack_when_committed", ACK_WHEN_COMMITTED),
@@ -128,10 +128,10 @@ const CARRIED: &[(&str, u32)] = &[
 const CORDONED_DIRS: i32 = 1;
 
 /// The unknown tagged fields of a message of the protocol crate.
-pub type Aside = BTreeMap<i32, Bytes>;
+pub type UnknownTaggedFields = BTreeMap<i32, Bytes>;
 
 /// The cordoned directories of a heartbeat; `None` if it does not include them.
-pub fn cordoned_dirs(aside: &Aside) -> Option<Vec<KafkaUuid>> {
+pub fn cordoned_dirs(aside: &UnknownTaggedFields) -> Option<Vec<KafkaUuid>> {
     let mut cursor = Cursor::new(aside.get(&CORDONED_DIRS)?);
     let count = cursor.length(true).ok()??;
     let mut id = || Some(KafkaUuid(u128::from_be_bytes(cursor.take(16).ok()?.try_into().ok()?)));
@@ -139,7 +139,7 @@ pub fn cordoned_dirs(aside: &Aside) -> Option<Vec<KafkaUuid>> {
 }
 
 /// Adds the cordoned directories to a heartbeat.
-pub fn put_cordoned_dirs(aside: &mut Aside, ids: &[KafkaUuid]) {
+pub fn put_cordoned_dirs(aside: &mut UnknownTaggedFields, ids: &[KafkaUuid]) {
     let mut out = BytesMut::new();
     put_length(&mut out, true, Some(ids.len()));
     ids.iter().for_each(|id| out.put_u128(id.0));
@@ -163,44 +163,44 @@ pub fn request(api_key: i16, version: i16, body: Bytes) -> Result<Bytes, Malform
         // Handlers of these APIs read private tags, so any that a client has sent must be stripped from older versions,
         // too.
         (Some(from), Some(to)) if from.body.tagged.is_some() && ROWS.iter().any(|row| row.0 == api_key) => {
-            reshape(from, to, &body)
+            convert_body(from, to, &body)
         }
-        (from, to) => between(from, to, body),
+        (from, to) => convert_between(from, to, body),
     }
 }
 
 /// Converts the body of a response from the version that [`via`] returns to `version`.
 pub fn response(api_key: i16, version: i16, body: Bytes) -> Result<Bytes, Malformed> {
     let shape = |version| schema::response(api_key, version);
-    between(shape(via(api_key, version)), shape(version), body)
+    convert_between(shape(via(api_key, version)), shape(version), body)
 }
 
-fn between(from: Option<&Message>, to: Option<&Message>, body: Bytes) -> Result<Bytes, Malformed> {
+fn convert_between(from: Option<&Message>, to: Option<&Message>, body: Bytes) -> Result<Bytes, Malformed> {
     match (from, to) {
-        (Some(from), Some(to)) if !std::ptr::eq(from, to) => reshape(from, to, &body),
+        (Some(from), Some(to)) if !std::ptr::eq(from, to) => convert_body(from, to, &body),
         _ => Ok(body),
     }
 }
 
 /// Stores an ID in a private tagged field, to be carried to the newer version.
-pub fn carry_id(aside: &mut Aside, tag: u32, id: KafkaUuid) {
+pub fn carry_id(aside: &mut UnknownTaggedFields, tag: u32, id: KafkaUuid) {
     aside.insert(tag as i32, Bytes::copy_from_slice(&id.0.to_be_bytes()));
 }
 
 /// Stores a flag in a private tagged field, to be carried to the newer version.
-pub fn carry_bool(aside: &mut Aside, tag: u32, value: bool) {
+pub fn carry_bool(aside: &mut UnknownTaggedFields, tag: u32, value: bool) {
     aside.insert(tag as i32, Bytes::copy_from_slice(&[u8::from(value)]));
 }
 
 macro_rules! carried_numbers {
     ($($number:ty: $carry:ident $carried:ident;)*) => {$(
         /// Stores a number in a private tagged field, to be carried to the newer version.
-        pub fn $carry(aside: &mut Aside, tag: u32, value: $number) {
+        pub fn $carry(aside: &mut UnknownTaggedFields, tag: u32, value: $number) {
             aside.insert(tag as i32, Bytes::copy_from_slice(&value.to_be_bytes()));
         }
 
         /// The number that was carried from the newer version.
-        pub fn $carried(aside: &Aside, tag: u32) -> Option<$number> {
+        pub fn $carried(aside: &UnknownTaggedFields, tag: u32) -> Option<$number> {
             Some(<$number>::from_be_bytes(aside.get(&(tag as i32))?.as_ref().try_into().ok()?))
         }
     )*};
@@ -214,39 +214,39 @@ carried_numbers! {
 }
 
 /// The id that was carried from the newer version.
-pub fn carried_id(aside: &Aside, tag: u32) -> Option<KafkaUuid> {
+pub fn carried_id(aside: &UnknownTaggedFields, tag: u32) -> Option<KafkaUuid> {
     let bytes = aside.get(&(tag as i32))?;
     Some(KafkaUuid(u128::from_be_bytes(bytes.as_ref().try_into().ok()?)))
 }
 
 /// The flag that was carried from the newer version.
-pub fn carried_bool(aside: &Aside, tag: u32) -> Option<bool> {
+pub fn carried_bool(aside: &UnknownTaggedFields, tag: u32) -> Option<bool> {
     Some(*aside.get(&(tag as i32))?.first()? != 0)
 }
 
 /// The text that was carried from the newer version; `None` if it was null.
-pub fn carried_text(aside: &Aside, tag: u32) -> Option<String> {
+pub fn carried_text(aside: &UnknownTaggedFields, tag: u32) -> Option<String> {
     let mut cursor = Cursor::new(aside.get(&(tag as i32))?);
     let bytes = cursor.length(true).ok()??;
     String::from_utf8(cursor.take(bytes).ok()?.to_vec()).ok()
 }
 
 /// Converts `body` from the schema `from` to the schema `to`.
-pub fn reshape(from: &Message, to: &Message, body: &[u8]) -> Result<Bytes, Malformed> {
+pub fn convert_body(from: &Message, to: &Message, body: &[u8]) -> Result<Bytes, Malformed> {
     let mut out = BytesMut::with_capacity(body.len() + 64);
     put_struct(&mut out, &from.body, &to.body, &mut Cursor::new(body))?;
     Ok(out.freeze())
 }
 
 /// The fields of a struct as they were found.
-struct Found<'a> {
+struct ParsedStructFields<'a> {
     fields: Vec<(&'a Field, &'a [u8])>,
     tags: Vec<(u32, &'a [u8])>,
 }
 
-impl<'a> Found<'a> {
-    fn read(shape: &'a Struct, cursor: &mut Cursor<'a>) -> Result<Found<'a>, Malformed> {
-        let mut found = Found { fields: Vec::with_capacity(shape.fields.len()), tags: Vec::new() };
+impl<'a> ParsedStructFields<'a> {
+    fn read(shape: &'a Struct, cursor: &mut Cursor<'a>) -> Result<ParsedStructFields<'a>, Malformed> {
+        let mut found = ParsedStructFields { fields: Vec::with_capacity(shape.fields.len()), tags: Vec::new() };
         for field in &shape.fields {
             found.fields.push((field, guard::take(&field.kind, cursor)?));
         }
@@ -272,11 +272,11 @@ impl<'a> Found<'a> {
 }
 
 fn carried_tag(name: &str) -> Option<u32> {
-    CARRIED.iter().find(|(carried, _)| *carried == name).map(|(_, tag)| *tag)
+    CARRIED_FIELDS.iter().find(|(carried, _)| *carried == name).map(|(_, tag)| *tag)
 }
 
 fn put_struct<'a>(out: &mut BytesMut, from: &'a Struct, to: &Struct, cursor: &mut Cursor<'a>) -> Result<(), Malformed> {
-    let found = Found::read(from, cursor)?;
+    let found = ParsedStructFields::read(from, cursor)?;
     for field in &to.fields {
         match (found.field(field.name), found.carried(field.name)) {
             (Some((before, bytes)), _) => put_value(out, &before.kind, &field.kind, bytes)?,
@@ -302,8 +302,8 @@ fn put_struct<'a>(out: &mut BytesMut, from: &'a Struct, to: &Struct, cursor: &mu
 }
 
 /// Writes a field that was not found.
-fn put_absent(out: &mut BytesMut, field: &Field, found: &Found<'_>) {
-    if let Some((_, bytes)) = IMPLIED.iter().find(|(name, _)| *name == field.name) {
+fn put_absent(out: &mut BytesMut, field: &Field, found: &ParsedStructFields<'_>) {
+    if let Some((_, bytes)) = IMPLIED_VALUES.iter().find(|(name, _)| *name == field.name) {
         return out.put_slice(bytes);
     }
     // ListOffsets v0 responds with a list, which is empty where later versions return -1.
@@ -323,7 +323,7 @@ fn is_one(kind: &Kind, bytes: &[u8]) -> bool {
 }
 
 fn is_private(tag: u32) -> bool {
-    CARRIED.iter().any(|(_, carried)| *carried == tag)
+    CARRIED_FIELDS.iter().any(|(_, carried)| *carried == tag)
 }
 
 /// Converts one value. The length encoding of strings and arrays changes between WriteTxnMarkers v0 and v1, which is
@@ -399,19 +399,27 @@ mod tests {
         assert_eq!(guard::walk(older, &bridged), Ok(bridged.len()));
         let aside = [&[1u8, 0x80, 0xd8, 0xd1, 0xfb, 6, 16][..], &id].concat();
         assert!(bridged.windows(aside.len()).any(|window| window == aside), "{bridged:?}");
-        assert_eq!(reshape(older, newer, &bridged), Ok(body.into()));
+        assert_eq!(convert_body(older, newer, &bridged), Ok(body.into()));
     }
 
     #[test]
     fn cordoned_directories_travel_in_their_tag() {
         for ids in [vec![], vec![KafkaUuid(5)], vec![KafkaUuid(5), KafkaUuid(u128::MAX)]] {
-            let mut aside = Aside::new();
+            let mut aside = UnknownTaggedFields::new();
             assert_eq!(cordoned_dirs(&aside), None);
             put_cordoned_dirs(&mut aside, &ids);
             assert_eq!(cordoned_dirs(&aside), Some(ids));
         }
-        assert_eq!(cordoned_dirs(&Aside::from([(CORDONED_DIRS, Bytes::from_static(&[0]))])), None, "null");
-        assert_eq!(cordoned_dirs(&Aside::from([(CORDONED_DIRS, Bytes::from_static(&[9, 1]))])), None, "cut off");
+        assert_eq!(
+            cordoned_dirs(&UnknownTaggedFields::from([(CORDONED_DIRS, Bytes::from_static(&[0]))])),
+            None,
+            "null"
+        );
+        assert_eq!(
+            cordoned_dirs(&UnknownTaggedFields::from([(CORDONED_DIRS, Bytes::from_static(&[9, 1]))])),
+            None,
+            "cut off"
+        );
         let one = [&[0u8; 22][..], &[1, 1, 17, 2], &[7; 16]].concat();
         assert_eq!(guard::walk(schema::request(63, 2).unwrap(), &one), Ok(one.len()));
         let bridged = request(63, 2, one.clone().into()).unwrap();
@@ -433,7 +441,10 @@ mod tests {
         let named = aside(&[3, b'm', b'e']);
         assert_eq!((carried_text(&named, CLUSTER_ID).as_deref(), carried_i32(&named, NODE_ID)), (Some("me"), Some(7)));
         assert_eq!(carried_text(&aside(&[0]), CLUSTER_ID), None);
-        assert_eq!((carried_text(&Aside::new(), CLUSTER_ID), carried_i32(&Aside::new(), NODE_ID)), (None, None));
+        assert_eq!(
+            (carried_text(&UnknownTaggedFields::new(), CLUSTER_ID), carried_i32(&UnknownTaggedFields::new(), NODE_ID)),
+            (None, None)
+        );
     }
 
     #[test]

@@ -26,11 +26,11 @@ const GROWTH_BYTES_MAX: usize = 1024 * 1024;
 
 /// The announced size is negative or above the limit (`socket.request.max.bytes`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct FrameRefused {
+pub struct InvalidFrameSize {
     pub size: i32,
 }
 
-impl std::fmt::Display for FrameRefused {
+impl std::fmt::Display for InvalidFrameSize {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "request size {} is invalid or too large", self.size)
     }
@@ -60,11 +60,11 @@ impl FrameBuffer {
     }
 
     /// The next frame, without its size prefix, if all of it has arrived. A size above `frame_bytes_max` is rejected.
-    pub fn take(&mut self, frame_bytes_max: usize) -> Result<Option<Bytes>, FrameRefused> {
-        let Some(announced) = self.announced() else { return Ok(None) };
-        let size = match usize::try_from(announced) {
+    pub fn take(&mut self, frame_bytes_max: usize) -> Result<Option<Bytes>, InvalidFrameSize> {
+        let Some(declared_size) = self.declared_size() else { return Ok(None) };
+        let size = match usize::try_from(declared_size) {
             Ok(size) if size <= frame_bytes_max => size,
-            _ => return Err(FrameRefused { size: announced }),
+            _ => return Err(InvalidFrameSize { size: declared_size }),
         };
         if self.bytes.len() < SIZE_BYTES + size {
             return Ok(None);
@@ -72,7 +72,7 @@ impl FrameBuffer {
         if size <= COPIED_FRAME_BYTES {
             let frame = Bytes::copy_from_slice(&self.bytes[SIZE_BYTES..SIZE_BYTES + size]);
             self.bytes.advance(SIZE_BYTES + size);
-            self.let_go();
+            self.release_if_idle();
             return Ok(Some(frame));
         }
         let mut frame = self.bytes.split_to(SIZE_BYTES + size);
@@ -81,13 +81,13 @@ impl FrameBuffer {
             // frame.
             self.bytes = BytesMut::from(&self.bytes[..]);
         }
-        self.let_go();
+        self.release_if_idle();
         frame.advance(SIZE_BYTES);
         Ok(Some(frame.freeze()))
     }
 
     /// Frees a large buffer if it is empty and recent reads were small.
-    fn let_go(&mut self) {
+    fn release_if_idle(&mut self) {
         if self.bytes.is_empty() && self.bytes.capacity() > 2 * self.window {
             self.bytes = BytesMut::new();
         }
@@ -144,10 +144,10 @@ impl FrameBuffer {
 
     /// The size of the frame that is arriving; 0 until it is known.
     fn size(&self) -> usize {
-        usize::try_from(self.announced().unwrap_or(0)).unwrap_or(0)
+        usize::try_from(self.declared_size().unwrap_or(0)).unwrap_or(0)
     }
 
-    fn announced(&self) -> Option<i32> {
+    fn declared_size(&self) -> Option<i32> {
         self.bytes.first_chunk::<SIZE_BYTES>().map(|prefix| i32::from_be_bytes(*prefix))
     }
 
@@ -164,7 +164,7 @@ mod tests {
     const LIMIT: usize = 100 << 20;
 
     /// Feeds `bytes` in pieces of at most `piece`; returns the frames and the most memory held.
-    fn feed(buffer: &mut FrameBuffer, bytes: &[u8], piece: usize) -> Result<(Vec<Bytes>, usize), FrameRefused> {
+    fn feed(buffer: &mut FrameBuffer, bytes: &[u8], piece: usize) -> Result<(Vec<Bytes>, usize), InvalidFrameSize> {
         let mut frames = Vec::new();
         let mut memory = 0;
         let mut rest = bytes;
@@ -211,15 +211,15 @@ mod tests {
         for size in [-1, i32::MIN, i32::MAX, LIMIT as i32 + 1] {
             let mut buffer = FrameBuffer::new();
             let refused = feed(&mut buffer, &size.to_be_bytes(), 4);
-            assert_eq!(refused.err(), Some(FrameRefused { size }));
+            assert_eq!(refused.err(), Some(InvalidFrameSize { size }));
         }
     }
 
     #[test]
     fn memory_follows_the_bytes_and_not_the_announcement() {
         let mut buffer = FrameBuffer::new();
-        let announced = [&(LIMIT as i32).to_be_bytes()[..], &[0; 100]].concat();
-        let (frames, memory) = feed(&mut buffer, &announced, usize::MAX).unwrap();
+        let declared_size = [&(LIMIT as i32).to_be_bytes()[..], &[0; 100]].concat();
+        let (frames, memory) = feed(&mut buffer, &declared_size, usize::MAX).unwrap();
         assert!(frames.is_empty());
         assert!(memory <= 2 * SMALL_FRAME_BYTES, "{memory}");
         assert!(buffer.is_big());

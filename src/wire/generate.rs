@@ -19,18 +19,18 @@ const UNKNOWN_TAG: u32 = 1000;
 /// A source of random bodies.
 pub struct Generator {
     rng: ChaCha12Rng,
-    attack: Option<Attack>,
+    attack: Option<ForgedArrayLength>,
 }
 
 /// A false length for one array.
-struct Attack {
+struct ForgedArrayLength {
     /// The number of arrays to skip before the one with the false length.
     arrays_before: usize,
     count: u32,
     done: bool,
 }
 
-impl Attack {
+impl ForgedArrayLength {
     /// Writes the count of an array that has one element: the true count, or the false one if this is the target.
     fn put_count(&mut self, out: &mut BytesMut, compact: bool) {
         if self.done || self.arrays_before > 0 {
@@ -65,7 +65,7 @@ impl Generator {
     /// every array of the shape can be reached. In the compact form `count` is the number on the wire, elements plus
     /// one.
     pub fn attack(&mut self, message: &Message, nth: usize, count: u32) -> Option<Bytes> {
-        self.attack = Some(Attack { arrays_before: nth, count, done: false });
+        self.attack = Some(ForgedArrayLength { arrays_before: nth, count, done: false });
         let body = self.body(message);
         self.attack.take().is_some_and(|attack| attack.done).then_some(body)
     }

@@ -44,7 +44,7 @@ pub fn has_oversized_string(message: &Message, body: &[u8]) -> bool {
 }
 
 /// Like [`walk`], for a broker's response.
-pub fn walk_answer(message: &Message, body: &[u8]) -> Result<usize, Malformed> {
+pub fn walk_response(message: &Message, body: &[u8]) -> Result<usize, Malformed> {
     walk_within(message, body, RESPONSE_ELEMENTS_MAX)
 }
 
@@ -74,7 +74,7 @@ pub fn offset_of(message: &Message, body: &[u8], name: &str) -> Option<usize> {
 /// Calls `found` with the value of every field of `body` that is an error code, unless it is 0.
 pub(super) fn errors(message: &Message, body: &[u8], found: &mut dyn FnMut(i16)) {
     // This broker encoded the body. If it were malformed, its reader would report that.
-    let _ = Walk { cursor: Cursor::new(body), elements_left: ELEMENTS_MAX }.errors_in(&message.body, found);
+    let _ = Walk { cursor: Cursor::new(body), elements_left: ELEMENTS_MAX }.visit_error_codes(&message.body, found);
 }
 
 struct Walk<'a> {
@@ -124,7 +124,7 @@ impl Walk<'_> {
     }
 
     /// Like [`Walk::fields`], but reports error codes, descending into every array of structs.
-    fn errors_in(&mut self, shape: &Struct, found: &mut dyn FnMut(i16)) -> Result<(), Malformed> {
+    fn visit_error_codes(&mut self, shape: &Struct, found: &mut dyn FnMut(i16)) -> Result<(), Malformed> {
         for field in &shape.fields {
             match &field.kind {
                 Kind::Scalar(Scalar::I16) if field.name.ends_with("error_code") => match self.cursor.i16()? {
@@ -134,7 +134,7 @@ impl Walk<'_> {
                 Kind::Array { compact, element, .. } => {
                     for _ in 0..self.cursor.length(*compact)?.unwrap_or(0) {
                         match &**element {
-                            Kind::Struct { nullable: false, shape } => self.errors_in(shape, found)?,
+                            Kind::Struct { nullable: false, shape } => self.visit_error_codes(shape, found)?,
                             kind => self.value(kind)?,
                         }
                     }
@@ -271,8 +271,8 @@ mod tests {
         let fetch = schema::request(9, 8).unwrap();
         assert!(walk(fetch, &indexes(ELEMENTS_MAX - 2)).is_ok());
         assert!(walk(fetch, &indexes(ELEMENTS_MAX)).is_err(), "numbers count, too");
-        assert!(walk_answer(fetch, &indexes(RESPONSE_ELEMENTS_MAX - 2)).is_ok());
-        assert!(walk_answer(fetch, &indexes(RESPONSE_ELEMENTS_MAX)).is_err());
+        assert!(walk_response(fetch, &indexes(RESPONSE_ELEMENTS_MAX - 2)).is_ok());
+        assert!(walk_response(fetch, &indexes(RESPONSE_ELEMENTS_MAX)).is_err());
     }
 
     #[test]

@@ -17,7 +17,7 @@ use super::{Malformed, PRIVATE_API};
 
 /// The header of a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct RequestHead {
+pub struct WireRequestHeader {
     pub api_key: i16,
     pub version: i16,
     /// Chosen by the client and returned in the response.
@@ -35,7 +35,7 @@ pub fn api_key(frame: &[u8]) -> Option<i16> {
 ///
 /// The tagged fields of a header are skipped. For a version that the table does not know, the body starts directly
 /// after the client ID: such a request is either rejected or is ApiVersions, whose body is then not read.
-pub fn parse(frame: &Bytes) -> Result<(RequestHead, Bytes), Malformed> {
+pub fn parse(frame: &Bytes) -> Result<(WireRequestHeader, Bytes), Malformed> {
     let mut cursor = Cursor::new(frame);
     let api_key = cursor.i16()?;
     let version = cursor.i16()?;
@@ -49,11 +49,11 @@ pub fn parse(frame: &Bytes) -> Result<(RequestHead, Bytes), Malformed> {
         skip_tags(&mut cursor)?;
     }
     let body = frame.slice(cursor.position()..);
-    Ok((RequestHead { api_key, version, correlation_id, client_id }, body))
+    Ok((WireRequestHeader { api_key, version, correlation_id, client_id }, body))
 }
 
 /// Writes the header of the request: for clients, in tests and between brokers.
-pub fn put_request(out: &mut BytesMut, header: &RequestHead) {
+pub fn put_request(out: &mut BytesMut, header: &WireRequestHeader) {
     out.put_i16(header.api_key);
     out.put_i16(header.version);
     out.put_i32(header.correlation_id);
@@ -103,8 +103,8 @@ fn skip_tags(cursor: &mut Cursor<'_>) -> Result<(), Malformed> {
 mod tests {
     use super::*;
 
-    fn header(api_key: i16, version: i16) -> RequestHead {
-        RequestHead { api_key, version, correlation_id: 7, client_id: "me".into() }
+    fn header(api_key: i16, version: i16) -> WireRequestHeader {
+        WireRequestHeader { api_key, version, correlation_id: 7, client_id: "me".into() }
     }
 
     #[test]

@@ -17,15 +17,15 @@ pub fn refusal(api_key: i16, version: i16, error: i16) -> Option<Bytes> {
     for field in &body.fields {
         match &field.kind {
             Kind::Scalar(Scalar::I16) if field.name == ERROR => out.put_i16(error),
-            kind => put_least(&mut out, kind),
+            kind => put_minimal(&mut out, kind),
         }
     }
-    put_no_tags(&mut out, body);
+    put_empty_tags(&mut out, body);
     Some(out.freeze())
 }
 
 /// Writes the minimal value of this kind: zero, null or empty.
-fn put_least(out: &mut BytesMut, kind: &Kind) {
+fn put_minimal(out: &mut BytesMut, kind: &Kind) {
     match kind {
         Kind::Scalar(scalar) => out.put_bytes(0, scalar.bytes()),
         Kind::String { compact, nullable } => put_string_length(out, *compact, (!nullable).then_some(0)),
@@ -34,13 +34,13 @@ fn put_least(out: &mut BytesMut, kind: &Kind) {
         Kind::Array { compact, .. } => put_length(out, *compact, Some(0)),
         Kind::Struct { nullable: true, .. } => out.put_i8(-1),
         Kind::Struct { nullable: false, shape } => {
-            shape.fields.iter().for_each(|field| put_least(out, &field.kind));
-            put_no_tags(out, shape);
+            shape.fields.iter().for_each(|field| put_minimal(out, &field.kind));
+            put_empty_tags(out, shape);
         }
     }
 }
 
-fn put_no_tags(out: &mut BytesMut, shape: &Struct) {
+fn put_empty_tags(out: &mut BytesMut, shape: &Struct) {
     if shape.tagged.is_some() {
         put_unsigned_varint(out, 0);
     }

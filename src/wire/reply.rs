@@ -15,7 +15,7 @@ use kafka_protocol::protocol::Encodable;
 use super::bridge;
 use super::frame::SIZE_BYTES;
 use super::guard;
-use super::header::{RequestHead, put_response};
+use super::header::{WireRequestHeader, put_response};
 use super::schema;
 use ottla_base::deferred_records::ResponsePart;
 
@@ -54,7 +54,7 @@ impl Body {
             ResponsePart::Deferred(_) => None,
         });
         if let Some(last) = self.parts.iter_mut().chain(streamed).rfind(|part| !part.is_empty()) {
-            *last = Bytes::from_owner(GuardedPiece { piece: std::mem::take(last), _guard: guard });
+            *last = Bytes::from_owner(GuardedChunk { piece: std::mem::take(last), _guard: guard });
         }
         self
     }
@@ -75,12 +75,12 @@ impl Body {
     }
 }
 
-struct GuardedPiece<G> {
+struct GuardedChunk<G> {
     piece: Bytes,
     _guard: G,
 }
 
-impl<G> AsRef<[u8]> for GuardedPiece<G> {
+impl<G> AsRef<[u8]> for GuardedChunk<G> {
     fn as_ref(&self) -> &[u8] {
         &self.piece
     }
@@ -99,16 +99,16 @@ pub struct Response {
 
 /// Identifies the request that a response is for, with everything that the response header needs.
 #[derive(Clone, Copy, Debug)]
-pub struct ResponseTo {
+pub struct ResponseContext {
     pub api_key: i16,
     pub version: i16,
     pub correlation_id: i32,
 }
 
-impl From<&RequestHead> for ResponseTo {
-    fn from(request: &RequestHead) -> ResponseTo {
-        let RequestHead { api_key, version, correlation_id, .. } = *request;
-        ResponseTo { api_key, version, correlation_id }
+impl From<&WireRequestHeader> for ResponseContext {
+    fn from(request: &WireRequestHeader) -> ResponseContext {
+        let WireRequestHeader { api_key, version, correlation_id, .. } = *request;
+        ResponseContext { api_key, version, correlation_id }
     }
 }
 
@@ -122,11 +122,11 @@ pub trait IntoResponse: Send + 'static {
     const IS_MESSAGE: bool = true;
 
     /// The whole response, with its header.
-    fn into_response(self, to: ResponseTo) -> Result<Response, NotEncodable>;
+    fn into_response(self, to: ResponseContext) -> Result<Response, NotEncodable>;
 }
 
 impl<M: Encodable + Send + 'static> IntoResponse for M {
-    fn into_response(self, to: ResponseTo) -> Result<Response, NotEncodable> {
+    fn into_response(self, to: ResponseContext) -> Result<Response, NotEncodable> {
         Response::encode(to, &self)
     }
 }
@@ -134,14 +134,14 @@ impl<M: Encodable + Send + 'static> IntoResponse for M {
 impl IntoResponse for Body {
     const IS_MESSAGE: bool = false;
 
-    fn into_response(self, to: ResponseTo) -> Result<Response, NotEncodable> {
+    fn into_response(self, to: ResponseContext) -> Result<Response, NotEncodable> {
         Response::with_body(to, self)
     }
 }
 
 impl Response {
     /// Encodes a message of the protocol crate.
-    pub fn encode(to: ResponseTo, message: &impl Encodable) -> Result<Response, NotEncodable> {
+    pub fn encode(to: ResponseContext, message: &impl Encodable) -> Result<Response, NotEncodable> {
         let mut out = Response::start(to);
         let known = bridge::via(to.api_key, to.version);
         if known == to.version {
@@ -155,7 +155,7 @@ impl Response {
     }
 
     /// Puts size and header in front of a body that is already encoded.
-    pub fn with_body(to: ResponseTo, body: Body) -> Result<Response, NotEncodable> {
+    pub fn with_body(to: ResponseContext, body: Body) -> Result<Response, NotEncodable> {
         Response::seal(Response::start(to), body)
     }
 
@@ -180,7 +180,7 @@ impl Response {
     }
 
     /// How long this response tells the client to wait, in milliseconds; 0 if its version has no field for it.
-    pub fn throttle_time(&self, to: ResponseTo) -> i32 {
+    pub fn throttle_time(&self, to: ResponseContext) -> i32 {
         let Some(message) = schema::response(to.api_key, to.version) else { return 0 };
         let mut header = BytesMut::new();
         put_response(&mut header, to.api_key, to.version, to.correlation_id);
@@ -191,7 +191,7 @@ impl Response {
     }
 
     /// Calls `found` with every error code but 0 in a response that [`Response::encode`] has made. Allocates nothing.
-    pub fn errors(&self, to: ResponseTo, found: &mut dyn FnMut(i16)) {
+    pub fn errors(&self, to: ResponseContext, found: &mut dyn FnMut(i16)) {
         let Some(message) = schema::response(to.api_key, to.version) else { return };
         // Skip the correlation ID and, from header version 1 onwards, the byte that says that no tagged fields follow.
         let body_at = SIZE_BYTES + 4 + usize::from(message.header_version > 0);
@@ -211,7 +211,7 @@ impl Response {
 
     /// Tells the client to wait for `wait_ms` at least (KIP-219), if this version has a field for it. Copies the piece
     /// that holds the field.
-    pub fn raise_throttle_time(&mut self, to: ResponseTo, wait_ms: i32) {
+    pub fn raise_throttle_time(&mut self, to: ResponseContext, wait_ms: i32) {
         let Some(message) = schema::response(to.api_key, to.version) else { return };
         let mut header = BytesMut::new();
         put_response(&mut header, to.api_key, to.version, to.correlation_id);
@@ -227,7 +227,7 @@ impl Response {
         *piece = bytes.freeze();
     }
 
-    fn start(to: ResponseTo) -> BytesMut {
+    fn start(to: ResponseContext) -> BytesMut {
         let mut out = BytesMut::with_capacity(256);
         out.put_i32(0);
         put_response(&mut out, to.api_key, to.version, to.correlation_id);
@@ -309,11 +309,11 @@ mod tests {
     use super::*;
     use crate::generate::Generator;
 
-    const TO: ResponseTo = ResponseTo { api_key: 1, version: 12, correlation_id: 5 };
+    const TO: ResponseContext = ResponseContext { api_key: 1, version: 12, correlation_id: 5 };
 
     #[test]
     fn a_message_is_framed() {
-        let to = ResponseTo { api_key: 12, version: 3, correlation_id: 5 };
+        let to = ResponseContext { api_key: 12, version: 3, correlation_id: 5 };
         let message = HeartbeatResponse::default().with_error_code(27);
         let mut outgoing = Outgoing::default();
         outgoing.push(Response::encode(to, &message).unwrap());
@@ -327,7 +327,7 @@ mod tests {
         for message in schema::messages().filter(|message| message.direction == schema::Direction::Response) {
             let has_field = message.body.fields.iter().any(|field| field.name == THROTTLE_TIME);
             for version in message.version_min..=message.version_max {
-                let to = ResponseTo { api_key: message.api_key, version, correlation_id: 5 };
+                let to = ResponseContext { api_key: message.api_key, version, correlation_id: 5 };
                 let body = Generator::new(version as u64).body(message);
                 let mut response = Response::with_body(to, Body::from_parts(vec![body.clone()])).unwrap();
                 response.raise_throttle_time(to, i32::MAX);
@@ -348,7 +348,7 @@ mod tests {
 
     #[test]
     fn a_longer_wait_stays() {
-        let to = ResponseTo { api_key: 0, version: 9, correlation_id: 5 };
+        let to = ResponseContext { api_key: 0, version: 9, correlation_id: 5 };
         let mut response = Response::encode(to, &ProduceResponse::default().with_throttle_time_ms(7)).unwrap();
         for (wait_ms, expected) in [(5, 7), (9, 9)] {
             response.raise_throttle_time(to, wait_ms);

@@ -153,21 +153,21 @@ pub fn api_name(api_key: i16) -> Option<&'static str> {
 }
 
 /// Messages by API key, then by version; a key that does not exist has none.
-type ByKey = Vec<Vec<Message>>;
+type MessagesByApiKey = Vec<Vec<Message>>;
 
 struct Table {
-    requests: ByKey,
-    responses: ByKey,
+    requests: MessagesByApiKey,
+    responses: MessagesByApiKey,
 }
 
 static TABLE: LazyLock<Table> = LazyLock::new(|| parse(include_str!("schemas.txt")));
 static DROPPED: LazyLock<Table> = LazyLock::new(|| parse(include_str!("dropped.txt")));
 
-fn by_key(table: &'static ByKey, api_key: i16) -> Option<&'static Vec<Message>> {
+fn by_key(table: &'static MessagesByApiKey, api_key: i16) -> Option<&'static Vec<Message>> {
     table.get(usize::try_from(api_key).ok()?)
 }
 
-fn find(table: &'static ByKey, api_key: i16, version: i16) -> Option<&'static Message> {
+fn find(table: &'static MessagesByApiKey, api_key: i16, version: i16) -> Option<&'static Message> {
     by_key(table, api_key)?.iter().find(|message| (message.version_min..=message.version_max).contains(&version))
 }
 

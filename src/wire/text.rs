@@ -17,7 +17,7 @@ use super::primitives::{Cursor, put_length, put_string_length, put_unsigned_vari
 use super::schema::{Kind, Message, Struct};
 
 /// The body with every string converted to valid UTF-8; `None` if no change was needed.
-pub fn in_utf8(message: &Message, body: &[u8]) -> Result<Option<Bytes>, Malformed> {
+pub fn sanitize_utf8(message: &Message, body: &[u8]) -> Result<Option<Bytes>, Malformed> {
     let mut copy = Rewriting { cursor: Cursor::new(body), out: BytesMut::with_capacity(body.len()), changed: false };
     copy.fields(&message.body)?;
     if !copy.changed {
@@ -120,9 +120,9 @@ mod tests {
         // Metadata v4 of "é" in Latin-1, and of the same in UTF-8.
         let metadata = schema::request(3, 4).unwrap();
         let latin_1 = [0, 0, 0, 2, 0, 1, 0xe9, 0, 2, 0xc3, 0xa9, 1];
-        let read = in_utf8(metadata, &latin_1).unwrap().expect("it changed");
+        let read = sanitize_utf8(metadata, &latin_1).unwrap().expect("it changed");
         assert_eq!(read[..], [0, 0, 0, 2, 0, 3, 0xef, 0xbf, 0xbd, 0, 2, 0xc3, 0xa9, 1]);
-        assert_eq!(in_utf8(metadata, &read), Ok(None));
+        assert_eq!(sanitize_utf8(metadata, &read), Ok(None));
     }
 
     #[test]
@@ -131,7 +131,7 @@ mod tests {
         let fetch = schema::request(1, 12).unwrap();
         let zeros = [0; 4 + 4 + 4 + 4 + 1 + 4 + 4];
         let body = |tag: &[u8]| [&zeros[..], &[1, 1, 1], tag].concat();
-        let read = in_utf8(fetch, &body(&[1, 0, 2, 2, 0xff])).unwrap().expect("it changed");
+        let read = sanitize_utf8(fetch, &body(&[1, 0, 2, 2, 0xff])).unwrap().expect("it changed");
         assert_eq!(read[..], body(&[1, 0, 4, 4, 0xef, 0xbf, 0xbd]));
     }
 
@@ -151,7 +151,7 @@ mod tests {
     fn a_string_that_becomes_too_long_is_refused() {
         let find = schema::request(10, 0).unwrap();
         let body = |length: u16| [&length.to_be_bytes()[..], &vec![0xff; usize::from(length)][..]].concat();
-        assert!(in_utf8(find, &body(10_000)).is_ok_and(|read| read.is_some()));
-        assert!(in_utf8(find, &body(11_000)).is_err());
+        assert!(sanitize_utf8(find, &body(10_000)).is_ok_and(|read| read.is_some()));
+        assert!(sanitize_utf8(find, &body(11_000)).is_err());
     }
 }

@@ -10,7 +10,8 @@ use libfuzzer_sys::{fuzz_mutator, fuzz_target, fuzzer_mutate};
 use ottla::records::clean::{self, BatchKind, Cleaned, Horizon};
 use ottla::records::{
     BatchBuilder, BatchHeader, Codec, Compression, EndMarker, HEADER_BYTES, Header, ProduceRules, batch, batches,
-    check_produced, conform, crc_matches, decompress, find_timestamp, layout, max_timestamp_record, records, stamp,
+    check_produced, conform as normalize_batch, crc_matches, decompress, find_timestamp, layout, max_timestamp_record,
+    records, stamp,
 };
 
 const CODECS: [Codec; 5] = [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
@@ -26,7 +27,7 @@ fuzz_target!(|data: &[u8]| {
     let sent = if rules & MENDED == 0 { Bytes::copy_from_slice(sent) } else { mended(sent) };
     let rules = rules_of(*rules);
     if let Ok(checked) = check_produced(&sent, &rules) {
-        let (stored, checked) = match conform(sent.clone(), checked, &rules) {
+        let (stored, checked) = match normalize_batch(sent.clone(), checked, &rules) {
             Ok(conformed) => conformed,
             Err(_) => return,
         };

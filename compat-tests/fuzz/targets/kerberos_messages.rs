@@ -11,7 +11,7 @@ use std::sync::{Arc, LazyLock};
 
 use kerbcore::keys::KerberosKey;
 use libfuzzer_sys::fuzz_target;
-use ottla_security::kerberos::{InitialResponse, KerberosExchange, KerberosStep, TicketSource};
+use ottla_security::kerberos::{AsResponse, KerberosExchange, KerberosStep, TicketSource};
 use ottla_security::listeners::{OutgoingLogin, SecuritySettings, kerberos_acceptor, outgoing_login};
 
 const NOW_MS: i64 = 1_700_000_000_000;
@@ -55,9 +55,7 @@ fn log_in(first_token: &[u8], last_token: &[u8]) -> Option<String> {
 fn read_kdc_response(response: &[u8]) {
     let Some(OutgoingLogin::Kerberos(client)) = outgoing_login(&SECURITY.to_brokers) else { panic!("no client") };
     let TicketSource::Keytab(keytab) = &client.source else { panic!("no keytab") };
-    if let Ok(InitialResponse::Ticket(ticket)) =
-        client.initial_request(keytab, None, NOW_MS).initial_response(keytab, response)
-    {
+    if let Ok(AsResponse::Ticket(ticket)) = client.as_request(keytab, None, NOW_MS).as_response(keytab, response) {
         assert!(ticket.client.realm.eq_ignore_ascii_case("A"));
     }
 }

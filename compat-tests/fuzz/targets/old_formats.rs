@@ -7,7 +7,7 @@
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 use ottla::records::old_formats::{check_entry, upgrade};
-use ottla::records::{Codec, batches, compression, find_disorder, layout};
+use ottla::records::{Codec, batches, compression, find_disorder as find_out_of_order, layout};
 
 /// Where the length of an entry ends, and its CRC begins.
 const CRC: usize = 12;
@@ -30,7 +30,7 @@ fn converted(log: Vec<u8>) {
     for batch in batches(upgraded.clone()) {
         let (header, batch) = batch.expect("whole batches are made");
         assert!(check_entry(&batch) && header.base_offset >= 0 && header.leader_epoch == 3);
-        assert_eq!(find_disorder(&batch), Ok(None));
+        assert_eq!(find_out_of_order(&batch), Ok(None));
     }
     assert_eq!(upgrade(upgraded.clone(), 0), Ok(upgraded));
 }

@@ -7,7 +7,7 @@
 use std::io;
 
 use libfuzzer_sys::fuzz_target;
-use ottla_config::topic_policies::{TopicOutline, TopicPolicies};
+use ottla_config::topic_policies::{TopicPolicies, TopicPolicyInput};
 use ottla_config::{Config, Sources};
 use ottla_security::listeners::SecuritySettings;
 
@@ -18,7 +18,7 @@ fuzz_target!(|text: &str| {
     let Ok(policies) = TopicPolicies::parse(text) else { return };
     let settings = [("retention.ms", "-1"), ("cleanup.policy", "compact,delete"), ("segment.bytes", "1048576")];
     let settings = settings.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
-    let topic = TopicOutline { partitions: 12, replication_factor: 3, settings };
+    let topic = TopicPolicyInput { partitions: 12, replication_factor: 3, settings };
     assert_eq!(policies.violations("orders", Some(&topic), &topic), [], "no change makes nothing worse");
     for violation in policies.violations("orders", None, &topic) {
         assert!(violation.to_string().contains(violation.rule));

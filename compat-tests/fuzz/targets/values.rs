@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::sync::LazyLock;
 
 use libfuzzer_sys::fuzz_target;
-use ottla::storage::engine::examine_values;
+use ottla::storage::engine::examine_values as check_value_files;
 
 /// As in docs/internals/formats.md.
 const FILE_MAGIC: &[u8] = b"OVF2";
@@ -27,7 +27,7 @@ static FOLDER: LazyLock<PathBuf> = LazyLock::new(|| {
 
 fuzz_target!(|data: &[u8]| {
     fs::write(FOLDER.join("0000000001.values"), file(data)).expect("a file");
-    examine_values(&FOLDER).expect("whatever is in a file, it can be examined");
+    check_value_files(&FOLDER).expect("whatever is in a file, it can be examined");
 });
 
 fn file(mut data: &[u8]) -> Vec<u8> {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla::ids::{KafkaUuid, TopicIdPartition};
-use ottla::metadata::{MirroredTopic, PartitionStop};
+use ottla::metadata::{MirroredTopic, PartitionStop as CutoverPoint};
 use ottla::partitions::{LogOffsets, Partition};
 use ottla::records::BatchHeader;
 
@@ -151,7 +151,7 @@ fn leaders(cluster: &Cluster) -> impl Iterator<Item = (usize, Arc<Partition>, i3
 }
 
 /// The batches from before the stop are the first ones of the source. A drained stop has those below `least`.
-fn check_copy(source: Vec<Bytes>, copy: Vec<Bytes>, stop: &PartitionStop, least: Option<i64>) -> Verdict {
+fn check_copy(source: Vec<Bytes>, copy: Vec<Bytes>, stop: &CutoverPoint, least: Option<i64>) -> Verdict {
     let mut end = 0;
     let mut open = BTreeSet::new();
     for (place, batch) in copy.iter().enumerate() {

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla::ids::{BrokerId, TopicIdPartition};
-use ottla::metadata::{ClusterImage, PartitionRegistration, ResourceKind, is_own_move};
+use ottla::metadata::{ClusterImage, PartitionRegistration, ResourceKind, is_own_move as is_balancer_move};
 use ottla_admin::balancing::{BALANCE_ONCE, DRAIN_BROKERS};
 
 use super::balancing::GONE_MS;
@@ -245,7 +245,7 @@ fn check_in_sync(was: &PartitionRegistration, now: &PartitionRegistration, is_on
 }
 
 fn is_users(image: &ClusterImage, id: TopicIdPartition, partition: &PartitionRegistration) -> bool {
-    partition.is_reassigning() && !is_own_move(image, id.topic, id.partition)
+    partition.is_reassigning() && !is_balancer_move(image, id.topic, id.partition)
 }
 
 /// How many of the `replicas`, but for `moving`, are in the rack of `broker`.

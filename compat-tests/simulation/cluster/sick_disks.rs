@@ -15,7 +15,7 @@ use ottla::ids::{BrokerId, TopicIdPartition};
 use ottla::metadata::{MutationQuota, NewTopic, PartitionRegistration};
 use ottla::partitions::Partition;
 use ottla::records::{BatchBuilder, BatchHeader};
-use ottla_partitions::DiskCare;
+use ottla_partitions::DiskMaintenance;
 use ottla_storage::engine::DiskFaults;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha12Rng;
@@ -255,7 +255,8 @@ impl SickWorld {
 
     /// Waits until every disk was scrubbed and the cluster is at full strength, and then reads every replica.
     fn recover(&mut self) -> Verdict {
-        let passes = |node: &Node| node.services().map_or(0, |it| DiskCare(&it.partitions).counters().scrub_passes);
+        let passes =
+            |node: &Node| node.services().map_or(0, |it| DiskMaintenance(&it.partitions).counters().scrub_passes);
         let before: Vec<u64> = self.world.cluster.nodes.iter().map(|node| passes(node)).collect();
         let why = RefCell::new(String::new());
         let recovered = self.world.watch("", |world| {
@@ -383,7 +384,7 @@ fn check_eligible(cluster: &Cluster) -> Verdict {
 fn is_strong(cluster: &Cluster) -> Verdict {
     for node in &cluster.nodes {
         let services = node.services().filter(|_| node.is_ready()).ok_or("a node is not ready")?;
-        let found = DiskCare(&services.partitions).report();
+        let found = DiskMaintenance(&services.partitions).report();
         let is_sound = found.faults.is_empty() && found.replicas.is_empty() && found.damaged_files == 0;
         ensure(is_sound, || format!("{} reports {found:?}", node.name()))?;
     }

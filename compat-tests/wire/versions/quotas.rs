@@ -1,7 +1,7 @@
 //! Cases of the APIs that show and change client quotas.
 
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
-use kafka_protocol::messages::alter_client_quotas_response::EntryData as Altered;
+use kafka_protocol::messages::alter_client_quotas_response::EntryData as AlterPartitionResult;
 use kafka_protocol::messages::describe_client_quotas_request::ComponentData;
 use kafka_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest, DescribeClientQuotasResponse};
 
@@ -24,7 +24,7 @@ fn entry(entity: Entity<'_>, changes: Changes<'_>) -> EntryData {
     EntryData::default().with_entity(entity.iter().map(part).collect()).with_ops(changes.iter().map(op).collect())
 }
 
-fn call(client: &mut Client, version: i16, entries: Vec<EntryData>, validate_only: bool) -> Vec<Altered> {
+fn call(client: &mut Client, version: i16, entries: Vec<EntryData>, validate_only: bool) -> Vec<AlterPartitionResult> {
     let request = AlterClientQuotasRequest::default().with_entries(entries).with_validate_only(validate_only);
     let response = client.call(version, &request);
     assert_eq!(response.throttle_time_ms, 0);

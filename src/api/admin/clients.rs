@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use crate::context::Context;
 use crate::table;
-use ottla_admin::clients::{ClientTopicUse, ClientsRequest, ConnectedClient, NodeClients};
+use ottla_admin::clients::{ClientTopicUsage, ClientsRequest, ConnectedClient, NodeClients};
 use ottla_base::error::ApiError;
 use ottla_base::ids::{TopicId, TopicName};
 use ottla_broker::diagnostics::clients::{ClientActivity, ClientIdentity};
@@ -47,7 +47,8 @@ pub(super) async fn respond(ctx: &Context, request: ClientsRequest) -> Result<No
                 break;
             }
             let last_write_ms = traffic.last_write.map(|at| wall_ms(&entry.identity, at));
-            let used = ClientTopicUse { written_bytes: traffic.written_bytes, last_write_ms, is_read: traffic.is_read };
+            let used =
+                ClientTopicUsage { written_bytes: traffic.written_bytes, last_write_ms, is_read: traffic.is_read };
             client.topics.insert(name.to_string(), used);
         }
         response.clients.push(client);

@@ -4,7 +4,7 @@ use crate::context::Context;
 use ottla_admin::damage::SkipDamaged;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::Offset;
-use ottla_partitions::{DiskCare, describe_offsets};
+use ottla_partitions::{DiskMaintenance, describe_offsets};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 pub(super) async fn skip(ctx: &Context, request: SkipDamaged) -> Result<Vec<(Offset, Offset)>, ApiError> {
@@ -17,7 +17,7 @@ pub(super) async fn skip(ctx: &Context, request: SkipDamaged) -> Result<Vec<(Off
     let partition = ctx.services.partitions.of(topic, index).map_err(refused)?;
     partition.leader_epoch().ok_or_else(|| refused(ErrorCode::NotLeaderOrFollower))?;
     let skipping = ctx.administer(move |services, log| async move {
-        let skipped = DiskCare(&services.partitions).skip(partition.id(), is_forced).await;
+        let skipped = DiskMaintenance(&services.partitions).skip(partition.id(), is_forced).await;
         let skipped = skipped.map_err(|why| ApiError::new(ErrorCode::InvalidRequest, why))?;
         if !skipped.is_empty() {
             log.note(format_args!("damaged records skipped in {partition:?}: offsets {}", describe_offsets(&skipped)));

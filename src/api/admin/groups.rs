@@ -12,7 +12,7 @@ use ottla_admin::groups::{
 };
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{KafkaUuid, Offset, PartitionIndex, TopicIdPartition};
-use ottla_broker::diagnostics::groups::{keep_lag_history, lag_history};
+use ottla_broker::diagnostics::groups::{lag_history, run_lag_sampler};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 /// Lists all groups in one response, for clients that predate pagination.
@@ -46,7 +46,7 @@ pub(super) async fn inspect(ctx: &Context, request: InspectGroup) -> Result<Opti
 pub(super) async fn history(ctx: &Context, request: LagHistoryRequest) -> Result<Vec<(i64, i64)>, ApiError> {
     ctx.require(Operation::Describe, ResourceType::Group, &request.group)?;
     let services = Arc::clone(&ctx.services);
-    ctx.services.env.spawn(async move { keep_lag_history(&services.group_lags).await });
+    ctx.services.env.spawn(async move { run_lag_sampler(&services.group_lags).await });
     let access = ctx.access();
     let topics = |topic: &str| access.as_ref().is_none_or(|it| it.may(Operation::Describe, ResourceType::Topic, topic));
     Ok(lag_history(&ctx.services.group_lags, &request.group, &topics))

@@ -11,8 +11,8 @@ use crate::job_archive::{api_error, own_client, visit_archive};
 use crate::job_details::details_of;
 use ottla_admin::framing::RESPONSE_BYTES_MAX;
 use ottla_admin::jobs::{
-    JOB_KEYS_MAX, JobAction, JobDetails, JobEnd, JobList, JobPage, JobPageRequest, JobsRequest, KeysRequest,
-    LedEndsRequest, NodeKeys, StartJob, TierRootKey, TopicEncryption, from_hex,
+    EncryptionStatusRequest, JOB_KEYS_MAX, JobAction, JobDetails, JobEndOffset, JobList, JobPage, JobPageRequest,
+    JobsRequest, LeaderEndOffsetsRequest, NodeEncryptionStatus, StartJob, TierRootKey, TopicEncryption, from_hex,
 };
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{JOB_ARCHIVE_TOPIC, KafkaUuid, LeaderEpoch, Offset, internal_topics};
@@ -49,7 +49,7 @@ pub(super) async fn give(ctx: &Context, job: StartJob) -> Result<u32, ApiError> 
     let topic = topic_of(&ctx.services, action, &name)?;
     let change = ctx.administer(move |services, log| async move {
         let ends = match topic.as_ref().filter(|_| erases) {
-            Some(topic) => ends_of(&services, topic).await?,
+            Some(topic) => query_end_offsets(&services, topic).await?,
             None => Vec::new(),
         };
         let keys = hashes.len();
@@ -63,7 +63,7 @@ pub(super) async fn give(ctx: &Context, job: StartJob) -> Result<u32, ApiError> 
 
 /// Validates a job and returns its topic, if it has one.
 fn topic_of(services: &Services, action: JobAction, name: &str) -> Result<Option<Arc<Topic>>, ApiError> {
-    if action != JobAction::Erase && root_of(services).is_none() {
+    if action != JobAction::Erase && root_key_fingerprint(services).is_none() {
         return Err(invalid("encryption is not configured: ottla.encryption.root.key is not set on this broker"));
     }
     if matches!(action, JobAction::RotateRoot | JobAction::RetireDeleted) {
@@ -91,11 +91,11 @@ fn topic_of(services: &Services, action: JobAction, name: &str) -> Result<Option
 }
 
 /// Queries the partition leaders for their end offsets.
-async fn ends_of(services: &Arc<Services>, topic: &Topic) -> Result<Vec<(Offset, LeaderEpoch)>, ApiError> {
+async fn query_end_offsets(services: &Arc<Services>, topic: &Topic) -> Result<Vec<(Offset, LeaderEpoch)>, ApiError> {
     let client = own_client(services);
-    let requested = client.ask_all(&LedEndsRequest { topic_id: topic.id.to_string() }).await;
+    let requested = client.ask_all(&LeaderEndOffsetsRequest { topic_id: topic.id.to_string() }).await;
     let responses = requested.map_err(api_error)?.answers;
-    let mut ends: Vec<JobEnd> = responses.into_iter().flat_map(|(_, ends)| ends).collect();
+    let mut ends: Vec<JobEndOffset> = responses.into_iter().flat_map(|(_, ends)| ends).collect();
     // If two brokers both claim to be the leader, the one with the higher epoch wins.
     ends.sort_by_key(|end| end.epoch);
     let ends: BTreeMap<_, _> = ends.into_iter().map(|it| (it.partition, (it.end, it.epoch))).collect();
@@ -106,17 +106,20 @@ async fn ends_of(services: &Arc<Services>, topic: &Topic) -> Result<Vec<(Offset,
     (0..topic.partitions.len() as i32).map(end_of).collect()
 }
 
-pub(super) async fn led_ends(ctx: &Context, requested: LedEndsRequest) -> Result<Vec<JobEnd>, ApiError> {
+pub(super) async fn leader_end_offsets(
+    ctx: &Context,
+    requested: LeaderEndOffsetsRequest,
+) -> Result<Vec<JobEndOffset>, ApiError> {
     let image = ctx.services.metadata.image();
     let Some(topic) = KafkaUuid::parse(&requested.topic_id).and_then(|id| image.topics.by_id(id)) else {
         return Ok(Vec::new());
     };
-    if ctx.access().is_some_and(|access| !access.allows_found(Operation::Describe, &topic.name)) {
+    if ctx.access().is_some_and(|access| !access.allows_resolved(Operation::Describe, &topic.name)) {
         return Err(ErrorCode::TopicAuthorizationFailed.into());
     }
     let hosted = ctx.services.partitions.of_topic(topic.id).into_iter();
     let led = hosted.filter_map(|partition| Some((partition.index(), partition.end_for_order()?)));
-    Ok(led.map(|(partition, (end, epoch))| JobEnd { partition, end, epoch }).collect())
+    Ok(led.map(|(partition, (end, epoch))| JobEndOffset { partition, end, epoch }).collect())
 }
 
 pub(super) async fn list(ctx: &Context, requested: JobsRequest) -> Result<JobList, ApiError> {
@@ -198,7 +201,7 @@ fn visible_details(ctx: &Context, mut details: JobDetails, requested: &JobPageRe
     (may_know && is_requested).then_some(details)
 }
 
-pub(super) async fn keys(ctx: &Context, _: KeysRequest) -> Result<NodeKeys, ApiError> {
+pub(super) async fn keys(ctx: &Context, _: EncryptionStatusRequest) -> Result<NodeEncryptionStatus, ApiError> {
     ctx.require(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME)?;
     ctx.services.reconciled().await;
     let image = ctx.services.metadata.image();
@@ -221,11 +224,16 @@ pub(super) async fn keys(ctx: &Context, _: KeysRequest) -> Result<NodeKeys, ApiE
             .map(|(fingerprint, data_keys, restore_points)| TierRootKey { fingerprint, data_keys, restore_points })
             .collect()
     });
-    Ok(NodeKeys { root: root_of(&ctx.services).unwrap_or_default(), topics, loaded_roots, tier_roots })
+    Ok(NodeEncryptionStatus {
+        root: root_key_fingerprint(&ctx.services).unwrap_or_default(),
+        topics,
+        loaded_roots,
+        tier_roots,
+    })
 }
 
 /// The fingerprint of the root key that wraps this node's key ring.
-fn root_of(services: &Services) -> Option<String> {
+fn root_key_fingerprint(services: &Services) -> Option<String> {
     services.partitions.key_ring().map(|ring| ring.note().root)
 }
 

@@ -31,7 +31,7 @@ pub(super) async fn of_topics(ctx: &Context, _: TopicLoadsRequest) -> Result<Vec
     Ok(sums.await)
 }
 
-pub(super) async fn of_partitions(
+pub(super) async fn partition_loads(
     ctx: &Context,
     requested: PartitionLoadsRequest,
 ) -> Result<Vec<PartitionLoad>, ApiError> {

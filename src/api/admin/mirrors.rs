@@ -2,11 +2,11 @@
 //! omitted.
 
 use crate::context::Context;
-use crate::mirror_desk::MirrorDesk;
+use crate::mirror_desk::MirrorControl;
 use ottla_admin::mirrors::{
     MembershipRequest, MirrorAction, MirrorCommand, MirrorNotice, MirrorsReport, MirrorsRequest,
 };
-use ottla_admin::standby::{CredentialsRequest, TakenTopic, Takeover, TakeoverRequest, UserCredential};
+use ottla_admin::standby::{CredentialsRequest, CutOverTopic, Takeover, TakeoverRequest, UserCredential};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::KafkaUuid;
 use ottla_metadata::{Failback, MirrorDefinition, MirroredTopic, credentials_of, mirrored_copies};
@@ -27,7 +27,7 @@ pub(super) async fn command(ctx: &Context, command: MirrorCommand) -> Result<Vec
         other => format!("received command {other:?}"),
     };
     let mirror = command.mirror.clone();
-    let taken = (desk(ctx, Operation::Alter)?.order)(command);
+    let taken = (mirror_control(ctx, Operation::Alter)?.order)(command);
     let change =
         ctx.administer(
             |_, log| async move { taken.await.inspect(|_| log.note(format_args!("mirror {mirror:?} {what}"))) },
@@ -38,7 +38,7 @@ pub(super) async fn command(ctx: &Context, command: MirrorCommand) -> Result<Vec
 }
 
 pub(super) async fn report(ctx: &Context, _: MirrorsRequest) -> Result<MirrorsReport, ApiError> {
-    let mut report = (desk(ctx, Operation::Describe)?.report)();
+    let mut report = (mirror_control(ctx, Operation::Describe)?.report)();
     let may_know = |kind, name: &Option<String>| name.as_ref().is_none_or(|it| ctx.may(Operation::Describe, kind, it));
     let is_open =
         |it: &MirrorNotice| may_know(ResourceType::Topic, &it.topic) && may_know(ResourceType::Group, &it.group);
@@ -71,7 +71,7 @@ pub(super) async fn takeover(ctx: &Context, requested: TakeoverRequest) -> Resul
         let MirroredTopic { id, source_id, caught_up_ms, .. } = note;
         let stops = note.stops.iter().map(|stop| (stop.offset, stop.epoch)).collect();
         let is_shown = !note.is_closed() && ctx.may(Operation::Describe, ResourceType::Topic, name);
-        is_shown.then(|| TakenTopic { name: name.to_owned(), id, source_id, stops, caught_up_ms })
+        is_shown.then(|| CutOverTopic { name: name.to_owned(), id, source_id, stops, caught_up_ms })
     };
     let mut topics = Vec::new();
     let mut following = Vec::new();
@@ -110,7 +110,7 @@ pub(super) async fn credentials(ctx: &Context, _: CredentialsRequest) -> Result<
     Ok(credentials_of(&ctx.services.metadata.image()).collect())
 }
 
-fn desk(ctx: &Context, needed: Operation) -> Result<&MirrorDesk, ApiError> {
+fn mirror_control(ctx: &Context, needed: Operation) -> Result<&MirrorControl, ApiError> {
     ctx.require(needed, ResourceType::Cluster, CLUSTER_NAME)?;
     ctx.services.mirrors.get().ok_or_else(|| ApiError::new(ErrorCode::BrokerNotAvailable, "the broker is starting"))
 }

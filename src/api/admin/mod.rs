@@ -39,7 +39,7 @@ use ottla_admin::delays::{DelaySourcesRequest, DelaysRequest, ShareProblemsReque
 use ottla_admin::framing::{ADMIN_API, REQUEST_BYTES_MAX, RESPONSE_BYTES_MAX, ResponseHead, split_request};
 use ottla_admin::group_pages::GroupPageRequest;
 use ottla_admin::groups::{FindUnread, InspectGroup, LagHistoryRequest, ListGroupOverviews};
-use ottla_admin::jobs::{JobPageRequest, JobsRequest, KeysRequest, LedEndsRequest, StartJob};
+use ottla_admin::jobs::{EncryptionStatusRequest, JobPageRequest, JobsRequest, LeaderEndOffsetsRequest, StartJob};
 use ottla_admin::loads::{PartitionLoadsRequest, TopicLoadsRequest};
 use ottla_admin::mirrors::{MembershipRequest, MirrorCommand, MirrorsRequest};
 use ottla_admin::nodes::{LastBackupRequest, NodeStatusRequest};
@@ -51,7 +51,7 @@ use ottla_admin::transactions::{TransactionOwnersRequest, UnstableWritesRequest}
 use ottla_admin::upgrade::UpgradeRequest;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_wire::header;
-use ottla_wire::reply::{Body, ResponseTo};
+use ottla_wire::reply::{Body, ResponseContext};
 
 /// The routing table. Each row has the form `SomeRequest::NAME => run(ctx, json, some::respond).await`.
 async fn route(ctx: &Context, name: &str, json: &[u8]) -> Result<Vec<u8>, ApiError> {
@@ -59,7 +59,7 @@ async fn route(ctx: &Context, name: &str, json: &[u8]) -> Result<Vec<u8>, ApiErr
         NodeStatusRequest::NAME => run(ctx, json, nodes::status).await,
         LastBackupRequest::NAME => run(ctx, json, nodes::last_backup).await,
         TopicLoadsRequest::NAME => run(ctx, json, loads::of_topics).await,
-        PartitionLoadsRequest::NAME => run(ctx, json, loads::of_partitions).await,
+        PartitionLoadsRequest::NAME => run(ctx, json, loads::partition_loads).await,
         TierRequest::NAME => run(ctx, json, tier::respond).await,
         RebuildTier::NAME => run(ctx, json, tier::rebuild).await,
         UnstableWritesRequest::NAME => run(ctx, json, transactions::unstable).await,
@@ -85,8 +85,8 @@ async fn route(ctx: &Context, name: &str, json: &[u8]) -> Result<Vec<u8>, ApiErr
         StartJob::NAME => run(ctx, json, jobs::give).await,
         JobsRequest::NAME => run(ctx, json, jobs::list).await,
         JobPageRequest::NAME => run(ctx, json, jobs::page).await,
-        LedEndsRequest::NAME => run(ctx, json, jobs::led_ends).await,
-        KeysRequest::NAME => run(ctx, json, jobs::keys).await,
+        LeaderEndOffsetsRequest::NAME => run(ctx, json, jobs::leader_end_offsets).await,
+        EncryptionStatusRequest::NAME => run(ctx, json, jobs::keys).await,
         UpgradeRequest::NAME => run(ctx, json, upgrade::report).await,
         SkipDamaged::NAME => run(ctx, json, damage::skip).await,
         ListConnectClusters::NAME => run(ctx, json, connect::clusters).await,
@@ -114,7 +114,7 @@ pub(crate) fn handle(ctx: Context, body: Bytes) -> DispatchOutcome {
             Err(error) => (error.code.code(), error.message.into_bytes()),
         };
         let head = ResponseHead { throttle_time_ms: ctx.throttle_request(), error_code };
-        encode(ResponseTo::from(&ctx.request), Body::from_parts(vec![head.to_bytes().into(), rest.into()]))
+        encode(ResponseContext::from(&ctx.request), Body::from_parts(vec![head.to_bytes().into(), rest.into()]))
     };
     DispatchOutcome::Later(Box::pin(async move { env.aside(answering).await }))
 }

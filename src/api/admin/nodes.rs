@@ -4,11 +4,11 @@
 use crate::context::Context;
 use ottla_admin::nodes::{LastBackup, LastBackupRequest, NodeReport, NodeStatusRequest};
 use ottla_base::error::{ApiError, ErrorCode};
-use ottla_partitions::DiskCare;
+use ottla_partitions::DiskMaintenance;
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 /// The conditions whose details name damaged replicas.
-const NAMING_REPLICAS: [&str; 3] = ["records_unreadable", "replica_damaged", "index_damaged"];
+const REPLICA_CONDITIONS: [&str; 3] = ["records_unreadable", "replica_damaged", "index_damaged"];
 
 pub(super) async fn status(ctx: &Context, requested: NodeStatusRequest) -> Result<Option<NodeReport>, ApiError> {
     if !ctx.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME) {
@@ -28,7 +28,7 @@ pub(super) async fn status(ctx: &Context, requested: NodeStatusRequest) -> Resul
         });
     }
     let mut of_damage =
-        report.own.conditions.iter_mut().filter(|it| NAMING_REPLICAS.contains(&it.name.as_str())).peekable();
+        report.own.conditions.iter_mut().filter(|it| REPLICA_CONDITIONS.contains(&it.name.as_str())).peekable();
     if of_damage.peek().is_some() && !may_describe_damaged_topics(ctx) {
         of_damage.for_each(|it| {
             it.details = "to see the details, you need Describe permission on all topics with damaged data".into()
@@ -42,13 +42,13 @@ pub(super) async fn last_backup(ctx: &Context, _: LastBackupRequest) -> Result<L
     if !ctx.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME) {
         return Err(ApiError::new(ErrorCode::ClusterAuthorizationFailed, "Describe on the cluster is required"));
     }
-    let begun_ms = DiskCare(&ctx.services.partitions).last_backup_ms();
+    let begun_ms = DiskMaintenance(&ctx.services.partitions).last_backup_ms();
     let age_ms = begun_ms.map(|begun_ms| (ctx.services.env.wall_ms() - begun_ms).max(0));
     Ok(LastBackup { begun_ms, age_ms })
 }
 
 fn may_describe_damaged_topics(ctx: &Context) -> bool {
-    let report = DiskCare(&ctx.services.partitions).report();
+    let report = DiskMaintenance(&ctx.services.partitions).report();
     let mut partitions = report.replicas.into_iter().map(|replica| replica.partition).chain(report.missing_logs);
     partitions.all(|partition| ctx.may(Operation::Describe, ResourceType::Topic, partition.topic()))
 }

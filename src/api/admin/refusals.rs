@@ -2,23 +2,23 @@
 //! callers see only those of their own principal.
 
 use crate::context::Context;
-use ottla_admin::refusals::{NodeRefusals, RefusalsRequest, RefusedRequest};
+use ottla_admin::refusals::{NodeRefusals, RefusalsRequest, RejectedRequest};
 use ottla_base::error::ApiError;
-use ottla_broker::authorizer::{Question, Requester};
-use ottla_broker::diagnostics::refusals::KeptRefusal;
-use ottla_security::acl::{CLUSTER_NAME, Operation, Requirement, ResourceType};
+use ottla_broker::authorizer::{AuthorizationAction, Requester};
+use ottla_broker::diagnostics::refusals::RefusalEntry;
+use ottla_security::acl::{AclRequirement, CLUSTER_NAME, Operation, ResourceType};
 
 pub(super) async fn respond(ctx: &Context, _: RefusalsRequest) -> Result<NodeRefusals, ApiError> {
     let table = &ctx.services.refusals;
     let is_everybodys = ctx.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME);
     // A client must not learn the name of a topic by sending its id.
-    let is_shown = |row: &KeptRefusal| {
+    let is_shown = |row: &RefusalEntry| {
         is_everybodys || !row.is_by_id || ctx.may(Operation::Describe, ResourceType::Topic, &row.refused.resource)
     };
-    let shown = |row: KeptRefusal| {
+    let shown = |row: RefusalEntry| {
         let is_allowed_now = row.denied.is_some_and(|(who, required, name)| is_allowed(ctx, &who, required, &name));
         let remedies = if is_allowed_now { Vec::new() } else { row.refused.remedies };
-        RefusedRequest { nodes: vec![ctx.services.node.0], remedies, is_allowed_now, ..row.refused }
+        RejectedRequest { nodes: vec![ctx.services.node.0], remedies, is_allowed_now, ..row.refused }
     };
     let rows = table.rows((!is_everybodys).then_some(&*ctx.principal));
     Ok(NodeRefusals {
@@ -29,9 +29,10 @@ pub(super) async fn respond(ctx: &Context, _: RefusalsRequest) -> Result<NodeRef
     })
 }
 
-fn is_allowed(ctx: &Context, requester: &Requester, required: Requirement, name: &str) -> bool {
+fn is_allowed(ctx: &Context, requester: &Requester, required: AclRequirement, name: &str) -> bool {
     let allows = |operation, resource_type, name| {
-        ctx.services.authorize_caller(requester, Question { operation, resource_type, name, is_explicit: false })
+        ctx.services
+            .authorize_caller(requester, AuthorizationAction { operation, resource_type, name, is_explicit: false })
     };
     allows(required.operation, required.resource_type, name)
         || required.or_on_cluster.is_some_and(|operation| allows(operation, ResourceType::Cluster, CLUSTER_NAME))

@@ -2,7 +2,7 @@
 
 use crate::acl_views::NO_AUTHORIZER;
 use crate::context::Context;
-use ottla_admin::roles::{DORMANT_BYTES_MAX, DORMANT_MAX, RoleDetails, RolesRequest};
+use ottla_admin::roles::{INEFFECTIVE_BYTES_MAX, INEFFECTIVE_MAX, RoleDetails, RolesRequest};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
@@ -24,7 +24,7 @@ pub(super) async fn respond(ctx: &Context, request: RolesRequest) -> Result<Role
         if !image.acls.is_marked(&membership) {
             details.dormant_count += 1;
             dormant_bytes += membership.role.len() + membership.member.len();
-            if details.dormant_count <= DORMANT_MAX && dormant_bytes <= DORMANT_BYTES_MAX {
+            if details.dormant_count <= INEFFECTIVE_MAX && dormant_bytes <= INEFFECTIVE_BYTES_MAX {
                 details.dormant.push((membership.role, membership.member));
             }
         } else if request.principal.as_ref() == Some(&membership.member) {

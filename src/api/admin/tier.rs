@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use crate::context::Context;
-use crate::tier_survey::{survey_bucket, survey_tier};
+use crate::tier_survey::{summarize_bucket, summarize_tier};
 use ottla_admin::tier::{RebuildProgress, RebuildTier, TierReport, TierRequest};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::phrases::{byte_size, grouped};
 use ottla_metadata::gate::features::TIER_INDEXES;
 use ottla_metadata::local_gate::check_features;
-use ottla_metadata::tier::{TierNote, TierOwner, TierStanding, indexes_of};
+use ottla_metadata::tier::{TierNote, TierOwner, TierOwnershipState, indexes_of};
 use ottla_metadata::{ClusterImage, ManifestChange, change_manifest};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
@@ -30,13 +30,13 @@ pub(super) async fn respond(ctx: &Context, requested: TierRequest) -> Result<Tie
     let image = ctx.services.metadata.image();
     let mut topics = match requested.topic.as_deref().map(|name| image.topics.by_name(name)) {
         Some(None) => Vec::new(),
-        named => survey_tier(&ctx.services, named.flatten().map(|topic| topic.id)),
+        named => summarize_tier(&ctx.services, named.flatten().map(|topic| topic.id)),
     };
     topics.retain(|topic| may_describe(&topic.name));
     let of_one = topics.first_mut().filter(|_| requested.topic.is_some());
     let may_see_bucket = |_: &_| ctx.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME);
     Ok(TierReport {
-        bucket: survey_bucket(&ctx.services).filter(may_see_bucket),
+        bucket: summarize_bucket(&ctx.services).filter(may_see_bucket),
         partitions: of_one.map(|topic| std::mem::take(&mut topic.partitions)).unwrap_or_default(),
         topics: topics.into_iter().map(|topic| (topic.name, topic.facts)).collect(),
     })
@@ -62,16 +62,19 @@ pub(super) async fn rebuild(ctx: &Context, requested: RebuildTier) -> Result<Reb
     }
     let image = ctx.services.metadata.image();
     let missing_ranges = TierNote::MissingRanges.get(&image).unwrap_or(0).unsigned_abs();
-    Ok(RebuildProgress { is_running: matches!(TierStanding::of(&image), TierStanding::Rebuilding(_)), missing_ranges })
+    Ok(RebuildProgress {
+        is_running: matches!(TierOwnershipState::of(&image), TierOwnershipState::Rebuilding(_)),
+        missing_ranges,
+    })
 }
 
 /// Does nothing if a rebuild is running. Fails if the bucket's ownership has changed since `image`.
 async fn start_rebuild(ctx: &Context, image: &ClusterImage) -> Result<(), ApiError> {
-    let standing = TierStanding::of(image);
-    if matches!(standing, TierStanding::Rebuilding(_)) {
+    let standing = TierOwnershipState::of(image);
+    if matches!(standing, TierOwnershipState::Rebuilding(_)) {
         return Ok(());
     }
-    if matches!(standing, TierStanding::Adopted(_)) {
+    if matches!(standing, TierOwnershipState::Adopted(_)) {
         return Err(invalid(
             "cannot rebuild the manifest: this cluster has not finished taking over the tiered storage bucket. Run \
              `ottla status` to see why",
@@ -88,7 +91,7 @@ async fn start_rebuild(ctx: &Context, image: &ClusterImage) -> Result<(), ApiErr
     let before = image.tier.owner;
     let after = TierOwner { other: before.other.or(Some(before.generation)), ..before };
     let start = ctx.administer(move |services, log| async move {
-        let standing = TierStanding::Rebuilding(standing.awaits_manifest());
+        let standing = TierOwnershipState::Rebuilding(standing.awaits_manifest());
         change_manifest(&services.metadata, ManifestChange::Standing { before, after, standing }).await?;
         log.note(format_args!("started rebuilding the tiered storage manifest"));
         Ok::<_, ApiError>(())
@@ -104,10 +107,10 @@ fn invalid(why: &str) -> ApiError {
 /// it ends, so such a rebuild must not start.
 fn check_rebuild_fits(image: &ClusterImage, memory_bytes: usize) -> Result<(), ApiError> {
     let runs: u64 = indexes_of(&image.tier).summaries().map(|(_, summary)| u64::from(summary.runs)).sum();
-    rebuild_obstacle(runs, memory_bytes as u64).map_or(Ok(()), |why| Err(ApiError::new(ErrorCode::InvalidRequest, why)))
+    rebuild_blocker(runs, memory_bytes as u64).map_or(Ok(()), |why| Err(ApiError::new(ErrorCode::InvalidRequest, why)))
 }
 
-fn rebuild_obstacle(runs: u64, memory_bytes: u64) -> Option<String> {
+fn rebuild_blocker(runs: u64, memory_bytes: u64) -> Option<String> {
     let needed = 2 * REBUILT_RUN_BYTES * runs;
     let listed = format!("the tiered storage manifest would have to list {} offset ranges", grouped(runs));
     if runs > REBUILT_RUNS_MAX {
@@ -132,8 +135,8 @@ mod tests {
 
     #[test]
     fn a_rebuild_that_cannot_end_is_rejected() {
-        assert_eq!(rebuild_obstacle(1_000_000, 1 << 30), None);
-        assert!(rebuild_obstacle(2_000_000, 1 << 30).unwrap().contains("ottla.memory.bytes"));
-        assert!(rebuild_obstacle(REBUILT_RUNS_MAX + 1, u64::MAX).unwrap().contains("20,000,000"));
+        assert_eq!(rebuild_blocker(1_000_000, 1 << 30), None);
+        assert!(rebuild_blocker(2_000_000, 1 << 30).unwrap().contains("ottla.memory.bytes"));
+        assert!(rebuild_blocker(REBUILT_RUNS_MAX + 1, u64::MAX).unwrap().contains("20,000,000"));
     }
 }

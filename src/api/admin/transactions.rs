@@ -22,7 +22,7 @@ use ottla_coordinator::transaction::{DescribeTransaction, ListTransactions, Tran
 use ottla_partitions::Partition;
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
-const UNDER_WAY: [TransactionState; 3] =
+const IN_PROGRESS_STATES: [TransactionState; 3] =
     [TransactionState::Ongoing, TransactionState::PrepareCommit, TransactionState::PrepareAbort];
 /// How long to wait for a shard. A shard responds only after its decisions are committed, which may never happen.
 const SHARD_TIMEOUT: Duration = Duration::from_secs(2);
@@ -44,10 +44,10 @@ pub(super) async fn unstable(ctx: &Context, requested: UnstableWritesRequest) ->
         for partition in &hosted {
             found.writes.extend(writes_in(ctx, partition));
             if found.writes.len() > 2 * UNSTABLE_WRITES_MAX {
-                keep_idlest(&mut found);
+                retain_most_idle(&mut found);
             }
         }
-        keep_idlest(&mut found);
+        retain_most_idle(&mut found);
         found
     });
     Ok(found.await)
@@ -92,7 +92,7 @@ fn writes_in(ctx: &Context, partition: &Arc<Partition>) -> Vec<UnstableWrite> {
     writes.collect()
 }
 
-fn keep_idlest(found: &mut UnstableWrites) {
+fn retain_most_idle(found: &mut UnstableWrites) {
     found.writes.sort_by_key(|write| Reverse(write.idle_ms));
     found.left_out += found.writes.len().saturating_sub(UNSTABLE_WRITES_MAX);
     found.writes.truncate(UNSTABLE_WRITES_MAX);
@@ -104,12 +104,12 @@ async fn owners_in(
     wanted: &BTreeSet<ProducerId>,
 ) -> Result<Vec<TransactionOwner>, ErrorCode> {
     let coordinator = &ctx.services.transactions.coordinator;
-    let list = ListTransactions { states: UNDER_WAY.to_vec(), producer_ids: Vec::new(), duration_ms: None };
+    let list = ListTransactions { states: IN_PROGRESS_STATES.to_vec(), producer_ids: Vec::new(), duration_ms: None };
     let mut owners = Vec::new();
     for listed in coordinator.send_to_partition(shard, list).await? {
         if wanted.contains(&listed.producer_id) {
             let described = coordinator.send_to_partition(shard, DescribeTransaction(listed.id.clone())).await?;
-            let under_way = described.filter(|described| UNDER_WAY.contains(&described.state));
+            let under_way = described.filter(|described| IN_PROGRESS_STATES.contains(&described.state));
             owners.extend(under_way.map(|described| owner(ctx, &listed.id, described)));
         }
     }

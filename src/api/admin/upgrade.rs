@@ -16,7 +16,7 @@ use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 /// The health checks report a missing controller for a moment after an election, so they are read several times.
 const CONTROLLER_CHECKS: u32 = 5;
-const CONTROLLER_CHECK_PAUSE: Duration = Duration::from_millis(200);
+const CONTROLLER_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) async fn report(ctx: &Context, _: UpgradeRequest) -> Result<UpgradeReport, ApiError> {
     ctx.require(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME)?;
@@ -68,7 +68,7 @@ async fn lacks_controller(ctx: &Context) -> bool {
         if report.await.own.conditions.iter().all(|condition| condition.name != Condition::NO_CONTROLLER.name) {
             return false;
         }
-        ctx.services.env.sleep(CONTROLLER_CHECK_PAUSE).await;
+        ctx.services.env.sleep(CONTROLLER_CHECK_INTERVAL).await;
     }
     true
 }

@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::{Authorized, Verdict, take, take_denied};
+use super::{AccessResult, Authorized, take, take_denied};
 use crate::authorizer::{Access, ResourceType};
 use crate::streams_messages::{
     DescribedStreamsGroup, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse, StreamsGroupHeartbeatRequest,
@@ -34,15 +34,15 @@ macro_rules! modern_groups {
             let mut topics = request.subscribed_topic_names.iter().flatten();
             let mut topics = || topics.try_for_each(|topic| access.topic(topic));
             match access.group(&request.group_id).and_then(|()| topics()) {
-                Ok(()) => Verdict::Allowed,
-                Err(code) => Verdict::Denied($alive::default().with_error_code(code.code())),
+                Ok(()) => AccessResult::Allowed,
+                Err(code) => AccessResult::Denied($alive::default().with_error_code(code.code())),
             }
         });
 
         authorized!($describe => $described, |request, access| {
             let denied = take(&mut request.group_ids, |id| access.group(id));
             let access = access.clone();
-            Verdict::Partly(Box::new(move |answer: &mut $described| {
+            AccessResult::Partly(Box::new(move |answer: &mut $described| {
                 for group in &mut answer.groups {
                     let may_see_all = group.members.iter().all(|member| {
                         let assigned = [$(&member.$shown.topic_partitions),+].into_iter().flatten();
@@ -79,17 +79,18 @@ authorized!(StreamsGroupHeartbeatRequest => StreamsGroupHeartbeatResponse, |requ
         part.sources.iter().chain(&part.repartition_sinks).chain(internal)
     });
     match access.group(&request.group_id).and_then(|()| topics.try_for_each(|topic| access.topic(topic))) {
-        Ok(()) => Verdict::Allowed,
-        Err(code) => Verdict::Denied(StreamsGroupHeartbeatResponse::refused(code, None)),
+        Ok(()) => AccessResult::Allowed,
+        Err(code) => AccessResult::Denied(StreamsGroupHeartbeatResponse::refused(code, None)),
     }
 });
 
 authorized!(
     StreamsGroupTopologyDescriptionUpdateRequest => StreamsGroupTopologyDescriptionUpdateResponse,
     |request, access| match access.group(&request.group_id) {
-        Ok(()) => Verdict::Allowed,
+        Ok(()) => AccessResult::Allowed,
         Err(code) => {
-            Verdict::Denied(StreamsGroupTopologyDescriptionUpdateResponse::refused(code, "Group authorization failed."))
+            AccessResult::Denied(StreamsGroupTopologyDescriptionUpdateResponse::refused(code,
+                "Group authorization failed."))
         }
     }
 );
@@ -97,7 +98,7 @@ authorized!(
 authorized!(StreamsGroupDescribeRequest => StreamsGroupDescribeResponse, |request, access| {
     let denied = take(&mut request.group_ids, |id| access.group(id));
     let access = access.clone();
-    Verdict::Partly(Box::new(move |answer: &mut StreamsGroupDescribeResponse| {
+    AccessResult::Partly(Box::new(move |answer: &mut StreamsGroupDescribeResponse| {
         for group in &mut answer.groups {
             if !group.topics().all(|topic| access.may_see(ResourceType::Topic, topic)) {
                 group.hide();
@@ -111,7 +112,7 @@ authorized!(DescribeShareGroupOffsetsRequest => DescribeShareGroupOffsetsRespons
     let denied = take(&mut request.groups, |group| access.group(&group.group_id));
     let all: Vec<bool> = request.groups.iter().map(|group| group.topics.is_none()).collect();
     let access = access.clone();
-    Verdict::Partly(Box::new(move |answer: &mut DescribeShareGroupOffsetsResponse| {
+    AccessResult::Partly(Box::new(move |answer: &mut DescribeShareGroupOffsetsResponse| {
         for (group, all) in answer.groups.iter_mut().zip(all) {
             let access = if all { &access.filtering() } else { &access };
             group.topics.retain_mut(|topic| match access.topic(&topic.topic_name) {
@@ -136,7 +137,7 @@ authorized!(DescribeShareGroupOffsetsRequest => DescribeShareGroupOffsetsRespons
 authorized!(AlterShareGroupOffsetsRequest => AlterShareGroupOffsetsResponse, |request, access| {
     if let Err(code) = access.group(&request.group_id) {
         let answer = AlterShareGroupOffsetsResponse::default().with_error_code(code.code());
-        return Verdict::Denied(answer.with_error_message(None));
+        return AccessResult::Denied(answer.with_error_message(None));
     }
     take_denied(
         &mut request.topics,
@@ -155,7 +156,7 @@ authorized!(AlterShareGroupOffsetsRequest => AlterShareGroupOffsetsResponse, |re
 authorized!(DeleteShareGroupOffsetsRequest => DeleteShareGroupOffsetsResponse, |request, access| {
     if let Err(code) = access.group(&request.group_id) {
         let answer = DeleteShareGroupOffsetsResponse::default().with_error_code(code.code());
-        return Verdict::Denied(answer.with_error_message(None));
+        return AccessResult::Denied(answer.with_error_message(None));
     }
     take_denied(
         &mut request.topics,

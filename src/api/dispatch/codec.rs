@@ -14,7 +14,7 @@ use crate::context::Context;
 use crate::reply::Reply;
 use ottla_base::env::BoxFuture;
 use ottla_base::error::ErrorCode;
-use ottla_wire::reply::{IntoResponse, NotEncodable, Response, ResponseTo};
+use ottla_wire::reply::{IntoResponse, NotEncodable, Response, ResponseContext};
 use ottla_wire::{bridge, schema, text};
 
 /// The result of dispatching a request, once all work that must follow the connection's request order is complete.
@@ -60,7 +60,7 @@ pub(crate) fn decode<Q: Decodable>(ctx: &Context, body: Bytes) -> Option<Q> {
 /// trailing bytes. Strings need not be valid UTF-8.
 pub(crate) fn decode_in<Q: Decodable>(api_key: i16, version: i16, body: Bytes) -> Result<(Q, Bytes), String> {
     decode_utf8(api_key, version, body.clone()).or_else(|refusal| {
-        let rewritten = schema::request(api_key, version).and_then(|shape| text::in_utf8(shape, &body).ok()?);
+        let rewritten = schema::request(api_key, version).and_then(|shape| text::sanitize_utf8(shape, &body).ok()?);
         rewritten.map_or(Err(refusal), |body| decode_utf8(api_key, version, body))
     })
 }
@@ -82,8 +82,8 @@ pub(crate) fn finish<A: IntoResponse>(ctx: Context, reply: Reply<A>) -> Dispatch
 }
 
 fn respond<A: IntoResponse>(ctx: &Context, reply: A) -> Option<Response> {
-    let to = ResponseTo::from(&ctx.request);
-    let ResponseTo { api_key, correlation_id, .. } = to;
+    let to = ResponseContext::from(&ctx.request);
+    let ResponseContext { api_key, correlation_id, .. } = to;
     // Scanning the encoded response for errors would add two percent to the cost of a small Produce request.
     let produced = (&reply as &dyn Any).downcast_ref::<ProduceResponse>();
     let is_clean = (&reply as &dyn Any).downcast_ref().is_some_and(has_no_errors);
@@ -94,7 +94,7 @@ fn respond<A: IntoResponse>(ctx: &Context, reply: A) -> Option<Response> {
                 ctx.count_error(ErrorCode::from_code(partition.error_code));
             }
             if partition.error_code == ErrorCode::NotEnoughReplicasAfterAppend.code() {
-                ctx.note_unreplicated(topic, partition.index);
+                ctx.record_under_replicated(topic, partition.index);
             }
         }
     }
@@ -110,7 +110,7 @@ fn respond<A: IntoResponse>(ctx: &Context, reply: A) -> Option<Response> {
         response.errors(to, &mut |code| {
             ctx.count_error(ErrorCode::from_code(code));
             if std::mem::replace(&mut last, code) != code {
-                ctx.note_error(ErrorCode::from_code(code));
+                ctx.record_error(ErrorCode::from_code(code));
             }
         });
     }
@@ -129,11 +129,11 @@ fn has_no_errors(response: &MetadataResponse) -> bool {
     response.error_code == 0 && response.topics.iter().all(is_clean)
 }
 
-pub(crate) fn encode<A: IntoResponse>(to: ResponseTo, reply: A) -> Option<Response> {
+pub(crate) fn encode<A: IntoResponse>(to: ResponseContext, reply: A) -> Option<Response> {
     match reply.into_response(to) {
         Ok(response) => Some(response),
         Err(NotEncodable(reason)) => {
-            let ResponseTo { api_key, version, .. } = to;
+            let ResponseContext { api_key, version, .. } = to;
             tracing::error!(api_key, version, "connection closed: cannot encode the response: {reason}");
             None
         }

@@ -16,7 +16,7 @@ use ottla_base::error::ErrorCode;
 pub(super) fn target(ctx: &Context) -> Option<Arc<FaultTarget>> {
     let target = FaultTarget::of(ctx.services.faults.get()?, ctx.services.node, &ctx.request)?;
     let from = &ctx.connection;
-    let is_internal = from.controller || from.forwarded || from.is_in_process || ctx.is_of_broker();
+    let is_internal = from.controller || from.forwarded || from.is_in_process || ctx.is_from_broker();
     (!is_internal).then(|| Arc::new(target))
 }
 
@@ -33,23 +33,23 @@ pub(super) async fn handle(
         return api_versions::reject_unknown_version(ctx.request.correlation_id);
     }
     if !is_for_controller(&ctx, api) {
-        return disturb(&ctx, target, run(faulty, api, body).await);
+        return apply_response_fault(&ctx, target, run(faulty, api, body).await);
     }
     // The request would be forwarded to the controller unchanged, so an error for one topic is applied to all topics
     // and returned here.
     if let Some(access) = faulty.access() {
         (api.authorizes)(&access.for_faults_only(), body.clone());
     }
-    let outcome = match target.refused_whole() {
+    let outcome = match target.for_all_topics() {
         Some(whole) => run(Context { fault: Some(whole), ..faulty }, api, body).await,
         None => run_on_controller(ctx.clone(), api, frame, body).await,
     };
-    disturb(&ctx, target, outcome)
+    apply_response_fault(&ctx, target, outcome)
 }
 
 /// Delays or drops the response if a fault requires it. This is decided once the response is ready, because an error
 /// fault may still apply until then.
-fn disturb(ctx: &Context, target: Arc<FaultTarget>, outcome: DispatchOutcome) -> DispatchOutcome {
+fn apply_response_fault(ctx: &Context, target: Arc<FaultTarget>, outcome: DispatchOutcome) -> DispatchOutcome {
     if !matches!(outcome, DispatchOutcome::Now(_) | DispatchOutcome::Later(_)) {
         return outcome;
     }

@@ -19,12 +19,12 @@ use crate::new_state::admit_transaction;
 use crate::reply::Reply;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::ProducerIdentity;
-use ottla_broker::transactions::MembershipQuery;
+use ottla_broker::transactions::TxnPartitionsQuery;
 use ottla_coordinator::transaction::{AddPartitions, TransactionTopic};
 use ottla_metadata::ClusterImage;
 
 const KNOWS_FENCED: i16 = 2;
-const OF_BROKERS: i16 = 4;
+const BROKER_REQUESTS_SINCE: i16 = 4;
 /// A client of these versions keeps its epoch from one transaction to the next.
 const CLIENT_VERSION: i16 = 0;
 
@@ -38,16 +38,16 @@ pub async fn handle(ctx: &Context, request: AddPartitionsToTxnRequest) -> Reply<
         return Reply::Now(AddPartitionsToTxnResponse::default().with_results_by_topic_v3_and_below(results));
     }
     Reply::Later(Box::pin(async move {
-        if version < OF_BROKERS {
-            let results = of_producer(&services, request, version).await;
+        if version < BROKER_REQUESTS_SINCE {
+            let results = handle_producer(&services, request, version).await;
             return AddPartitionsToTxnResponse::default().with_results_by_topic_v3_and_below(results);
         }
-        let responses = request.transactions.into_iter().map(|transaction| of_broker(&services, transaction));
+        let responses = request.transactions.into_iter().map(|transaction| handle_broker(&services, transaction));
         AddPartitionsToTxnResponse::default().with_results_by_transaction(join_all(responses).await)
     }))
 }
 
-async fn of_producer(
+async fn handle_producer(
     services: &Services,
     request: AddPartitionsToTxnRequest,
     version: i16,
@@ -70,13 +70,13 @@ async fn of_producer(
     results(topics, vec![code; count])
 }
 
-async fn of_broker(services: &Services, transaction: AddPartitionsToTxnTransaction) -> AddPartitionsToTxnResult {
+async fn handle_broker(services: &Services, transaction: AddPartitionsToTxnTransaction) -> AddPartitionsToTxnResult {
     let id = transaction.transactional_id;
     let topics = transaction.topics;
     let codes = match missing(&services.metadata.image(), &topics) {
         Some(codes) => codes,
         None => {
-            let request = MembershipQuery {
+            let request = TxnPartitionsQuery {
                 id: id.as_str().into(),
                 producer: ProducerIdentity { id: transaction.producer_id.0, epoch: transaction.producer_epoch },
                 topics: topics.iter().map(topic).collect(),

@@ -10,10 +10,10 @@ use crate::context::Context;
 use crate::reply::Reply;
 use crate::translate::broker_ids;
 use ottla_base::ids::{BrokerId, TopicId};
-use ottla_metadata::{AlterPartition, Altered};
+use ottla_metadata::{AlterPartition, AlterPartitionResult};
 
 /// The broker epoch used when the request does not include one.
-const UNCHECKED: i64 = -1;
+const NO_BROKER_EPOCH: i64 = -1;
 
 /// Submits the proposals to the quorum, and responds once the ISRs are in the image.
 pub async fn handle(ctx: &Context, request: AlterPartitionRequest) -> Reply<AlterPartitionResponse> {
@@ -43,14 +43,14 @@ fn of_topic(version: i16, topic: &Proposals) -> impl Iterator<Item = AlterPartit
 
 fn members(version: i16, partition: &Proposal) -> Vec<(BrokerId, i64)> {
     if version < 3 {
-        return partition.new_isr.iter().map(|id| (BrokerId(id.0), UNCHECKED)).collect();
+        return partition.new_isr.iter().map(|id| (BrokerId(id.0), NO_BROKER_EPOCH)).collect();
     }
     let members = partition.new_isr_with_epochs.iter();
     members.map(|member| (BrokerId(member.broker_id.0), member.broker_epoch)).collect()
 }
 
 /// Groups the outcomes, which are in request order, by topic as in the request.
-fn topics(requested: &[Proposals], altered: Vec<Altered>) -> Vec<TopicData> {
+fn topics(requested: &[Proposals], altered: Vec<AlterPartitionResult>) -> Vec<TopicData> {
     let mut altered = altered.into_iter();
     let of_topic = |topic: &Proposals| {
         let outcomes = topic.partitions.iter().zip(altered.by_ref());
@@ -61,7 +61,7 @@ fn topics(requested: &[Proposals], altered: Vec<Altered>) -> Vec<TopicData> {
     requested.iter().map(of_topic).collect()
 }
 
-fn partition_response(index: i32, outcome: Altered) -> PartitionData {
+fn partition_response(index: i32, outcome: AlterPartitionResult) -> PartitionData {
     let response = PartitionData::default().with_partition_index(index);
     match outcome {
         Ok(altered) => response

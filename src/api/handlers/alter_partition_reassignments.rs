@@ -11,7 +11,7 @@ use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitio
 
 use crate::context::Context;
 use crate::reply::Reply;
-use crate::translate::{message, our_broker_ids};
+use crate::translate::{from_wire_broker_ids, message};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_broker::admin_log::{listed, made};
 use ottla_metadata::Reassignment;
@@ -46,7 +46,7 @@ fn reassignments(topic: &ReassignableTopic) -> Vec<Reassignment> {
     let reassignments = topic.partitions.iter().map(|partition| Reassignment {
         topic: topic.name.to_string(),
         index: partition.partition_index,
-        target: partition.replicas.as_deref().map(our_broker_ids),
+        target: partition.replicas.as_deref().map(from_wire_broker_ids),
     });
     reassignments.collect()
 }

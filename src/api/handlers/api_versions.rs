@@ -24,19 +24,22 @@ use crate::dispatch::codec::{DispatchOutcome, encode};
 use crate::features::{SupportedFeature, supported_features};
 use crate::reply::Reply;
 use crate::table::{self, APIS, Api};
-use ottla_admin::framing::{ADMIN_API, INQUIRING_SOFTWARE};
+use ottla_admin::framing::{ADMIN_API, ADMIN_SOFTWARE_NAME};
 use ottla_base::error::ErrorCode;
 use ottla_base::version::OTTLA_VERSION;
 use ottla_metadata::{ClusterImage, ResourceKind};
 use ottla_wire::bridge;
-use ottla_wire::reply::ResponseTo;
+use ottla_wire::reply::ResponseContext;
 
 pub async fn handle(ctx: &Context, request: ApiVersionsRequest) -> Reply<ApiVersionsResponse> {
     let version = ctx.request.version;
     if version >= 3 {
         let name = &request.client_software_name;
         let version = &request.client_software_version;
-        if !is_software_word(name) || !is_software_word(version) || names_half(&request.unknown_tagged_fields) {
+        if !is_valid_software_name(name)
+            || !is_valid_software_name(version)
+            || has_partial_identity(&request.unknown_tagged_fields)
+        {
             return Reply::Now(ApiVersionsResponse::default().with_error_code(ErrorCode::InvalidRequest.code()));
         }
         let software = ClientSoftware { name: name.to_string(), version: version.to_string() };
@@ -56,7 +59,7 @@ pub async fn handle(ctx: &Context, request: ApiVersionsRequest) -> Reply<ApiVers
     }
     let old = ctx.services.serves_old_versions();
     let mut apis: Vec<_> = apis.into_iter().map(|api| range(api, unstable, old)).collect();
-    let is_own_client = *request.client_software_name == *INQUIRING_SOFTWARE;
+    let is_own_client = *request.client_software_name == *ADMIN_SOFTWARE_NAME;
     if !ctx.connection.controller && is_own_client {
         apis.push(ApiVersion::default().with_api_key(ADMIN_API));
     }
@@ -66,13 +69,13 @@ pub async fn handle(ctx: &Context, request: ApiVersionsRequest) -> Reply<ApiVers
 }
 
 /// True if the client sends a cluster ID without a node ID, or the reverse.
-fn names_half(aside: &bridge::Aside) -> bool {
+fn has_partial_identity(aside: &bridge::UnknownTaggedFields) -> bool {
     let has_node = bridge::carried_i32(aside, bridge::NODE_ID).is_some_and(|node| node != -1);
     bridge::carried_text(aside, bridge::CLUSTER_ID).is_some() != has_node
 }
 
 /// True if the client sends a cluster ID, and the cluster ID or the node ID does not match this broker.
-fn is_misdirected(ctx: &Context, aside: &bridge::Aside) -> bool {
+fn is_misdirected(ctx: &Context, aside: &bridge::UnknownTaggedFields) -> bool {
     let Some(cluster) = bridge::carried_text(aside, bridge::CLUSTER_ID) else { return false };
     let ours = ctx.services.metadata.image().cluster_id.to_string();
     cluster != ours || bridge::carried_i32(aside, bridge::NODE_ID) != Some(ctx.services.node.0)
@@ -86,7 +89,7 @@ pub fn unknown_version() -> ApiVersionsResponse {
 
 /// Encodes the response to an ApiVersions request with an unknown version.
 pub(crate) fn reject_unknown_version(correlation_id: i32) -> DispatchOutcome {
-    let to = ResponseTo { api_key: table::API_VERSIONS, version: 0, correlation_id };
+    let to = ResponseContext { api_key: table::API_VERSIONS, version: 0, correlation_id };
     encode(to, unknown_version()).map_or(DispatchOutcome::Close, DispatchOutcome::Now)
 }
 
@@ -145,7 +148,7 @@ fn range(api: &Api, unstable: bool, old: bool) -> ApiVersion {
 }
 
 /// Letters and digits, with `-` and `.` allowed inside (`ApiVersionsRequest.isValid`).
-fn is_software_word(word: &str) -> bool {
+fn is_valid_software_name(word: &str) -> bool {
     let outer = |byte: u8| byte.is_ascii_alphanumeric();
     let bytes = word.as_bytes();
     bytes.first().copied().is_some_and(outer)
@@ -222,10 +225,10 @@ mod tests {
     #[test]
     fn software_words() {
         for word in ["a", "apache-kafka-java", "4.3.1", "librdkafka", "1.0-rc.2"] {
-            assert!(is_software_word(word), "{word}");
+            assert!(is_valid_software_name(word), "{word}");
         }
         for word in ["", "-a", "a-", "a b", "a_b", "é", ".", "a."] {
-            assert!(!is_software_word(word), "{word}");
+            assert!(!is_valid_software_name(word), "{word}");
         }
     }
 }

@@ -24,7 +24,7 @@ const MEMBER_TYPES: [i8; 2] = [0, 1];
 /// Describes every group in the order of the request.
 pub async fn handle(ctx: &Context, request: ConsumerGroupDescribeRequest) -> Reply<ConsumerGroupDescribeResponse> {
     // Tools describe a group before they reset its offsets.
-    ctx.connection.sets_offsets_of.lock().take();
+    ctx.connection.offset_reset_group.lock().take();
     let image = ctx.services.metadata.image();
     let ids = request.group_ids.iter().map(|id| GroupId::from(id.as_str()));
     let is_served = ctx.services.has_consumer_groups();

@@ -12,16 +12,18 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::authorizer::ResourceType;
 use crate::context::Context;
-use crate::departures::DepartureWatch;
+use crate::departures::MemberDisconnectWatch;
 use crate::new_state::admit_member;
 use crate::reply::Reply;
 use crate::translate::{message, text};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{TopicIdPartition, TopicName};
-use ottla_coordinator::group::{ConsumerGroupHeartbeat, MemberAlive, PartitionSet, PartitionsByTopic, TopicAccess};
+use ottla_coordinator::group::{
+    ConsumerGroupHeartbeat, ConsumerHeartbeatReply, PartitionSet, PartitionsByTopic, TopicAccess,
+};
 
 /// From this version on a member needs an id to join.
-const CLIENTS_CHOOSE_IDS: i16 = 1;
+const CLIENT_MEMBER_ID_SINCE: i16 = 1;
 /// The timeout value that means the request does not specify one.
 const NO_TIMEOUT: i32 = -1;
 
@@ -37,12 +39,12 @@ pub async fn handle(ctx: &Context, request: ConsumerGroupHeartbeatRequest) -> Re
     {
         return Reply::Now(refused(&rejected));
     }
-    let watch = (heartbeat.epoch < 0).then(|| DepartureWatch::new(ctx, &group, &heartbeat.member_id));
+    let watch = (heartbeat.epoch < 0).then(|| MemberDisconnectWatch::new(ctx, &group, &heartbeat.member_id));
     let response = ctx.services.groups.send(&group, heartbeat);
     Reply::Later(Box::pin(async move {
         match response.await {
             Ok(Ok(alive)) => {
-                watch.into_iter().for_each(DepartureWatch::begin);
+                watch.into_iter().for_each(MemberDisconnectWatch::begin);
                 heartbeat_response(alive)
             }
             Ok(Err(error)) => refused(&error),
@@ -54,7 +56,7 @@ pub async fn handle(ctx: &Context, request: ConsumerGroupHeartbeatRequest) -> Re
 fn heartbeat(ctx: &Context, request: &ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeat {
     let shared = |text: &Option<StrBytes>| text.as_deref().map(Arc::from);
     let is_given_id =
-        ctx.request.version < CLIENTS_CHOOSE_IDS && request.member_epoch == 0 && request.member_id.is_empty();
+        ctx.request.version < CLIENT_MEMBER_ID_SINCE && request.member_epoch == 0 && request.member_id.is_empty();
     let member_id = match is_given_id {
         true => ctx.services.env.random_uuid().to_string(),
         false => request.member_id.to_string(),
@@ -90,7 +92,7 @@ fn owned(topics: &[OwnedTopic]) -> PartitionSet {
     owned
 }
 
-fn heartbeat_response(alive: MemberAlive) -> ConsumerGroupHeartbeatResponse {
+fn heartbeat_response(alive: ConsumerHeartbeatReply) -> ConsumerGroupHeartbeatResponse {
     ConsumerGroupHeartbeatResponse::default()
         .with_member_id(Some(text(&alive.member_id)))
         .with_member_epoch(alive.epoch)

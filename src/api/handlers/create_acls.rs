@@ -8,7 +8,7 @@ use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::create_acls_response::AclCreationResult;
 use kafka_protocol::messages::{CreateAclsRequest, CreateAclsResponse};
 
-use crate::acl_views::{self, AclNumbers, NO_AUTHORIZER};
+use crate::acl_views::{self, AclWireCodes, NO_AUTHORIZER};
 use crate::context::Context;
 use crate::gated_requests;
 use crate::new_state::admit_acls;
@@ -56,7 +56,7 @@ fn acl(ctx: &Context, creation: &AclCreation) -> Result<Acl, ApiError> {
     if ctx.services.authorizer.get().is_none() {
         return Err(ApiError::new(ErrorCode::SecurityDisabled, NO_AUTHORIZER));
     }
-    let numbers = AclNumbers {
+    let numbers = AclWireCodes {
         resource_type: creation.resource_type,
         pattern_type: creation.resource_pattern_type,
         operation: creation.operation,

@@ -15,10 +15,10 @@ use ottla_base::error::{ApiError, ErrorCode};
 use ottla_broker::principal::Principal;
 use ottla_metadata::DelegationToken;
 use ottla_security::acl::Permission;
-use ottla_security::roles::is_collective;
+use ottla_security::roles::is_shared_principal;
 
 /// The first version that includes the requester principal.
-const NAMES_REQUESTER_SINCE: i16 = 3;
+const TOKEN_REQUESTER_SINCE: i16 = 3;
 
 /// Responds once the token is in the image.
 pub async fn handle(ctx: &Context, request: CreateDelegationTokenRequest) -> Reply<CreateDelegationTokenResponse> {
@@ -26,7 +26,7 @@ pub async fn handle(ctx: &Context, request: CreateDelegationTokenRequest) -> Rep
     let response = CreateDelegationTokenResponse::default()
         .with_principal_type(text(&owner.principal_type))
         .with_principal_name(text(&owner.name));
-    let response = match ctx.request.version >= NAMES_REQUESTER_SINCE {
+    let response = match ctx.request.version >= TOKEN_REQUESTER_SINCE {
         true => response
             .with_token_requester_principal_type(text(&ctx.principal.principal_type))
             .with_token_requester_principal_name(text(&ctx.principal.name)),
@@ -67,7 +67,7 @@ fn check(ctx: &Context, request: &CreateDelegationTokenRequest, owner: &Principa
         return Err(ErrorCode::DelegationTokenAuthorizationFailed);
     }
     let are_users = request.renewers.iter().all(|renewer| renewer.principal_type.as_str() == "User");
-    (are_users && !is_collective(&owner)).then_some(()).ok_or(ErrorCode::InvalidPrincipalType)
+    (are_users && !is_shared_principal(&owner)).then_some(()).ok_or(ErrorCode::InvalidPrincipalType)
 }
 
 /// True if a token, which has no groups, would let the client bypass a Deny ACL.

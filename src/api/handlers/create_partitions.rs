@@ -11,10 +11,10 @@ use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse
 
 use crate::context::Context;
 use crate::reply::Reply;
-use crate::translate::{message, our_broker_ids, topic_name};
+use crate::translate::{from_wire_broker_ids, message, topic_name};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_broker::admin_log::made;
-use ottla_metadata::Growth;
+use ottla_metadata::NewPartitionsSpec;
 
 /// The first version in which a topic that exceeds the quota is rejected (KIP-599).
 const STRICT_SINCE: i16 = 3;
@@ -25,7 +25,7 @@ pub async fn handle(ctx: &Context, request: CreatePartitionsRequest) -> Reply<Cr
     let why = ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name.");
     let mut results: Vec<_> = duplicates.iter().map(|name| result(name, Some(&why))).collect();
     let unique = request.topics.iter().filter(|topic| !duplicates.contains(topic.name.as_str()));
-    let wanted: Vec<Growth> = unique.map(growth).collect();
+    let wanted: Vec<NewPartitionsSpec> = unique.map(growth).collect();
     let mutations = ctx.mutations(STRICT_SINCE);
     if !wanted.is_empty() {
         let growths = wanted.clone();
@@ -34,7 +34,7 @@ pub async fn handle(ctx: &Context, request: CreatePartitionsRequest) -> Reply<Cr
         let requested = ctx.administer(|services, log| async move {
             let outcomes = services.metadata.create_partitions(growths.clone(), validate_only, quota).await?;
             let log = log.unless(validate_only);
-            for Growth { topic, count, .. } in made(growths, &outcomes) {
+            for NewPartitionsSpec { topic, count, .. } in made(growths, &outcomes) {
                 log.note(format_args!("topic {topic} expanded to {count} partitions"));
             }
             Ok(outcomes)
@@ -56,12 +56,12 @@ fn duplicates(topics: &[CreatePartitionsTopic]) -> BTreeSet<&str> {
     topics.iter().map(|topic| topic.name.as_str()).filter(|name| !seen.insert(*name)).collect()
 }
 
-fn growth(topic: &CreatePartitionsTopic) -> Growth {
+fn growth(topic: &CreatePartitionsTopic) -> NewPartitionsSpec {
     let assignments = topic.assignments.as_ref();
-    Growth {
+    NewPartitionsSpec {
         topic: topic.name.to_string(),
         count: topic.count,
-        assignments: assignments.map(|given| given.iter().map(|one| our_broker_ids(&one.broker_ids)).collect()),
+        assignments: assignments.map(|given| given.iter().map(|one| from_wire_broker_ids(&one.broker_ids)).collect()),
     }
 }
 

@@ -15,7 +15,7 @@ use crate::context::Context;
 use crate::delay_topics::authorize_target;
 use crate::gated_requests;
 use crate::reply::Reply;
-use crate::translate::{message, our_broker_ids, topic_name};
+use crate::translate::{from_wire_broker_ids, message, topic_name};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_config::Config;
 use ottla_config::queues::DELAY_TARGET;
@@ -63,7 +63,7 @@ async fn create(
     let services = &ctx.services;
     let topics = wanted.clone();
     let validate_only = request.validate_only;
-    let is_logged_elsewhere = is_of_broker(ctx);
+    let is_logged_elsewhere = is_from_broker(ctx);
     let requested = ctx.administer(|services, log| async move {
         let outcomes = services.metadata.create_topics(topics, validate_only, quota).await?;
         log.unless(validate_only || is_logged_elsewhere).note_created("created", &outcomes);
@@ -82,7 +82,7 @@ async fn create(
 
 /// True if a broker sent the request to create topics automatically. That broker logs the creation, because it knows
 /// which client requested the missing topics.
-fn is_of_broker(ctx: &Context) -> bool {
+fn is_from_broker(ctx: &Context) -> bool {
     let connection = &ctx.connection;
     let client_id = &ctx.request.client_id;
     let is_named_so = client_id.starts_with("broker-") && client_id.ends_with("-to-controller");
@@ -109,7 +109,8 @@ fn unauthorized_target(ctx: &Context, topic: &CreatableTopic) -> Option<ApiError
 }
 
 fn new_topic(topic: &CreatableTopic) -> NewTopic {
-    let assignment = |given: &CreatableReplicaAssignment| (given.partition_index, our_broker_ids(&given.broker_ids));
+    let assignment =
+        |given: &CreatableReplicaAssignment| (given.partition_index, from_wire_broker_ids(&given.broker_ids));
     let configs = topic.configs.iter();
     NewTopic {
         name: topic.name.to_string(),

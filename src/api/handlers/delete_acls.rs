@@ -9,7 +9,7 @@ use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl};
 use kafka_protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
 
-use crate::acl_views::{self, AclNumbers, NO_AUTHORIZER};
+use crate::acl_views::{self, AclWireCodes, NO_AUTHORIZER};
 use crate::context::Context;
 use crate::reply::Reply;
 use crate::translate::{message, text};
@@ -56,7 +56,7 @@ fn requested_filter(ctx: &Context, filter: &DeleteAclsFilter) -> Result<AclFilte
     if ctx.services.authorizer.get().is_none() {
         return Err(ApiError::new(ErrorCode::SecurityDisabled, NO_AUTHORIZER));
     }
-    let numbers = AclNumbers {
+    let numbers = AclWireCodes {
         resource_type: filter.resource_type_filter,
         pattern_type: filter.pattern_type_filter,
         operation: filter.operation,

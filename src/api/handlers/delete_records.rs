@@ -68,7 +68,7 @@ impl RecordDeletion<'_> {
             return Err(ErrorCode::PolicyViolation);
         }
         if let Some(Err(why)) = active_policies(&self.ctx.services.metadata).map(|it| it.check_deletion(topic)) {
-            self.ctx.note_policy_violation(topic, &why);
+            self.ctx.record_policy_violation(topic, &why);
             return Err(why.code);
         }
         let name = format!("{topic}-{}", requested.partition_index);

@@ -24,7 +24,7 @@ const STRICT_SINCE: i16 = 5;
 pub async fn handle(ctx: &Context, request: DeleteTopicsRequest) -> Reply<DeleteTopicsResponse> {
     let services = &ctx.services;
     if !services.config.load().broker().delete_topic_enable {
-        return Reply::Now(switched_off(ctx.request.version, &request));
+        return Reply::Now(deletion_disabled(ctx.request.version, &request));
     }
     let Targets { mut chosen, refused: mut results } = targets(&services.metadata.image(), &request);
     let config = services.config.load_full();
@@ -56,7 +56,7 @@ pub async fn handle(ctx: &Context, request: DeleteTopicsRequest) -> Reply<Delete
     Reply::Now(DeleteTopicsResponse::default().with_responses(results).with_throttle_time_ms(wait_ms))
 }
 
-fn switched_off(version: i16, request: &DeleteTopicsRequest) -> DeleteTopicsResponse {
+fn deletion_disabled(version: i16, request: &DeleteTopicsRequest) -> DeleteTopicsResponse {
     let code = if version < 3 { ErrorCode::InvalidRequest } else { ErrorCode::TopicDeletionDisabled };
     let why = ApiError::from(code);
     let by_name = request.topic_names.iter().map(|name| result(Some(name), TopicId::ZERO, Some(&why)));
@@ -180,7 +180,7 @@ mod tests {
     #[test]
     fn old_clients_do_not_know_that_deletion_can_be_off() {
         let request = DeleteTopicsRequest::default().with_topic_names(vec![topic_name("a")]);
-        assert_eq!(switched_off(2, &request).responses[0].error_code, 42);
-        assert_eq!(switched_off(3, &request).responses[0].error_code, 73);
+        assert_eq!(deletion_disabled(2, &request).responses[0].error_code, 42);
+        assert_eq!(deletion_disabled(3, &request).responses[0].error_code, 73);
     }
 }

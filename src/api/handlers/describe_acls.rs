@@ -6,7 +6,7 @@
 use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
 use kafka_protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
 
-use crate::acl_views::{self, AclNumbers};
+use crate::acl_views::{self, AclWireCodes};
 use crate::context::Context;
 use crate::reply::Reply;
 use crate::translate::{message, text};
@@ -33,7 +33,7 @@ pub async fn handle(ctx: &Context, request: DescribeAclsRequest) -> Reply<Descri
 }
 
 fn requested_filter(request: &DescribeAclsRequest) -> Result<AclFilter, ApiError> {
-    let numbers = AclNumbers {
+    let numbers = AclWireCodes {
         resource_type: request.resource_type_filter,
         pattern_type: request.pattern_type_filter,
         operation: request.operation,

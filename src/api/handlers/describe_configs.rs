@@ -9,7 +9,7 @@ use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsResult};
 use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 
-use crate::config_views::{Detail, describe_topic, described, logger, resource};
+use crate::config_views::{ConfigDetailOptions, describe_topic, described, logger, resource};
 use crate::context::Context;
 use crate::reply::Reply;
 use crate::translate::message;
@@ -24,7 +24,8 @@ const SETTINGS_MAX: usize = 500_000;
 
 /// Responds from the metadata image and this broker's settings.
 pub async fn handle(ctx: &Context, request: DescribeConfigsRequest) -> Reply<DescribeConfigsResponse> {
-    let detail = Detail { synonyms: request.include_synonyms, documentation: request.include_documentation };
+    let detail =
+        ConfigDetailOptions { synonyms: request.include_synonyms, documentation: request.include_documentation };
     let unknown = request.resources.iter().find(|requested| !resource::ALL.contains(&requested.resource_type));
     let unknown = unknown.map(|requested| {
         let name = &requested.resource_name;
@@ -70,7 +71,7 @@ fn describe(
     image: &ClusterImage,
     config: &Config,
     requested: &DescribeConfigsResource,
-    detail: Detail,
+    detail: ConfigDetailOptions,
 ) -> Result<Vec<DescribeConfigsResourceResult>, ApiError> {
     let name = requested.resource_name.as_str();
     let mut settings = match requested.resource_type {

@@ -16,7 +16,7 @@ use crate::translate::text;
 use ottla_metadata::DelegationToken;
 
 /// The first version that includes the requester principal.
-const NAMES_REQUESTER_SINCE: i16 = 3;
+const TOKEN_REQUESTER_SINCE: i16 = 3;
 
 /// Responds from the metadata image.
 pub async fn handle(ctx: &Context, request: DescribeDelegationTokenRequest) -> Reply<DescribeDelegationTokenResponse> {
@@ -63,7 +63,7 @@ fn described(ctx: &Context, id: &str, token: &DelegationToken) -> DescribedDeleg
         .with_token_id(text(id))
         .with_hmac(ctx.services.logins.token_passwords.hmac(id).unwrap_or_default().into())
         .with_renewers(renewers.collect());
-    match ctx.request.version >= NAMES_REQUESTER_SINCE {
+    match ctx.request.version >= TOKEN_REQUESTER_SINCE {
         true => {
             described.with_token_requester_principal_type(requester_type).with_token_requester_principal_name(requester)
         }

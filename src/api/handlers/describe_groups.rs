@@ -18,7 +18,7 @@ use ottla_base::error::{ApiError, ErrorCode};
 use ottla_coordinator::group::{DescribeGroup, DescribedMember, GroupDescription, GroupId, GroupState};
 
 /// From this version on a missing group is an error.
-const MISSING_IS_ERROR: i16 = 6;
+const NOT_FOUND_ERROR_SINCE: i16 = 6;
 
 /// The maximum number of bytes that repeated groups in a request may add to the response. Kafka has no such limit;
 /// without one, a small request can produce a response that does not fit in memory.
@@ -27,7 +27,7 @@ const REPEATED_BYTES_MAX: usize = 64 << 20;
 /// Describes every group in the order of the request. A group that is named twice is described twice.
 pub async fn handle(ctx: &Context, request: DescribeGroupsRequest) -> Reply<DescribeGroupsResponse> {
     // Tools describe a group before they reset its offsets.
-    ctx.connection.sets_offsets_of.lock().take();
+    ctx.connection.offset_reset_group.lock().take();
     let version = ctx.request.version;
     let requested = request.include_authorized_operations;
     let permissions = ctx.rights();
@@ -97,7 +97,7 @@ fn described(version: i16, group: WireGroupId, allowed: i32, outcome: DescribeOu
         }
         Err(missing) => {
             let dead = response.with_group_state(text(GroupState::Dead.name()));
-            if version < MISSING_IS_ERROR {
+            if version < NOT_FOUND_ERROR_SINCE {
                 return dead.with_authorized_operations(allowed);
             }
             return dead.with_error_code(missing.code.code()).with_error_message(Some(text(&missing.message)));

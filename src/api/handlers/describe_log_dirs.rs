@@ -23,7 +23,7 @@ use ottla_wire::bridge;
 
 /// A volume of unknown size (`DescribeLogDirsResponse.UNKNOWN_VOLUME_BYTES`).
 const UNKNOWN_BYTES: i64 = -1;
-const KNOWS_CORDONED: i16 = 5;
+const CORDONED_SINCE: i16 = 5;
 /// A log with an unknown lag (`DescribeLogDirsResponse.INVALID_OFFSET_LAG`).
 const UNKNOWN_LAG: i64 = -1;
 
@@ -35,7 +35,7 @@ pub async fn handle(ctx: &Context, request: DescribeLogDirsRequest) -> Reply<Des
     let wanted = request.topics.as_deref().map(wanted);
     let config = ctx.services.config.load_full();
     let log_dirs = ctx.services.partitions.describe_log_dirs(&ctx.services.env).await;
-    let is_told = ctx.request.version >= KNOWS_CORDONED && ctx.services.metadata.image().features.has_cordoned_dirs();
+    let is_told = ctx.request.version >= CORDONED_SINCE && ctx.services.metadata.image().features.has_cordoned_dirs();
     let results =
         log_dirs.iter().map(|log_dir| result(log_dir, &wanted, is_told && is_cordoned(&config, &log_dir.path)));
     Reply::Now(DescribeLogDirsResponse::default().with_results(results.collect()))

@@ -20,12 +20,12 @@ const METADATA_TOPIC: &str = "__cluster_metadata";
 const METADATA_PARTITION: i32 = 0;
 const KRAFT_VERSION: &str = "kraft.version";
 /// The first version in which the response includes each voter's last fetch time.
-const TIMES: i16 = 1;
+const TIMESTAMPS_SINCE: i16 = 1;
 /// From this version on there are directory ids, endpoints and error messages.
-const DIRECTORIES: i16 = 2;
+const DIRECTORY_IDS_SINCE: i16 = 2;
 
 /// The message of `Errors.UNKNOWN_TOPIC_OR_PARTITION`. Without an error, the message is empty rather than null.
-const NOT_HERE: &str = "This server does not host this topic-partition.";
+const UNKNOWN_TOPIC_MESSAGE: &str = "This server does not host this topic-partition.";
 
 /// Responds with the quorum state if this node is the leader.
 pub async fn handle(ctx: &Context, request: DescribeQuorumRequest) -> Reply<DescribeQuorumResponse> {
@@ -49,7 +49,7 @@ pub async fn handle(ctx: &Context, request: DescribeQuorumRequest) -> Reply<Desc
         .with_observers(observers.collect());
     let topic = TopicData::default().with_topic_name(topic_name(METADATA_TOPIC)).with_partitions(vec![partition]);
     let response = DescribeQuorumResponse::default().with_topics(vec![topic]);
-    if version < DIRECTORIES {
+    if version < DIRECTORY_IDS_SINCE {
         return Reply::Now(response);
     }
     let nodes = state.nodes.iter().map(|(id, endpoints)| node(ctx, &image, *id, endpoints));
@@ -68,7 +68,7 @@ fn refused(topics: &[RequestedTopic]) -> DescribeQuorumResponse {
             PartitionData::default()
                 .with_partition_index(partition.partition_index)
                 .with_error_code(ErrorCode::UnknownTopicOrPartition.code())
-                .with_error_message(Some(text(NOT_HERE)))
+                .with_error_message(Some(text(UNKNOWN_TOPIC_MESSAGE)))
         });
         TopicData::default().with_topic_name(topic.topic_name.clone()).with_partitions(partitions.collect())
     };
@@ -77,11 +77,11 @@ fn refused(topics: &[RequestedTopic]) -> DescribeQuorumResponse {
 
 fn replica(version: i16, known: &QuorumReplica, is_identified: bool) -> ReplicaState {
     let replica = ReplicaState::default().with_replica_id(WireBrokerId(known.id.0)).with_log_end_offset(known.log_end);
-    if version < TIMES {
+    if version < TIMESTAMPS_SINCE {
         return replica;
     }
     let replica = replica.with_last_fetch_timestamp(known.fetched_ms).with_last_caught_up_timestamp(known.caught_up_ms);
-    if version < DIRECTORIES || !is_identified {
+    if version < DIRECTORY_IDS_SINCE || !is_identified {
         return replica;
     }
     replica.with_replica_directory_id(known.directory.into())

@@ -24,7 +24,7 @@ use ottla_coordinator::group::{GroupId, ListSharedPartitions};
 use ottla_wire::bridge;
 
 /// A topic in the response, with the requested partitions. Its ID is zero if it does not exist.
-type ShownTopic = (TopicName, TopicId, Vec<PartitionIndex>);
+type ShareOffsetsTopic = (TopicName, TopicId, Vec<PartitionIndex>);
 
 /// Describes every group in the order of the request.
 pub async fn handle(
@@ -48,7 +48,7 @@ async fn described(
     let response =
         DescribeShareGroupOffsetsResponseGroup::default().with_group_id(requested.group_id).with_error_message(None);
     let image = services.metadata.image();
-    let topics: Vec<ShownTopic> = match requested.topics {
+    let topics: Vec<ShareOffsetsTopic> = match requested.topics {
         Some(topics) => topics
             .into_iter()
             .map(|topic| {
@@ -58,7 +58,7 @@ async fn described(
             .collect(),
         None => match services.groups.send(&id, ListSharedPartitions(id.clone())).await {
             Ok(shared) => {
-                let mut topics: Vec<ShownTopic> = Vec::new();
+                let mut topics: Vec<ShareOffsetsTopic> = Vec::new();
                 for partition in shared {
                     match topics.last_mut() {
                         Some((_, last, indexes)) if *last == partition.id.topic => indexes.push(partition.id.partition),

@@ -13,7 +13,7 @@ use crate::translate::{message, topic_name};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::PartitionIndex;
 use ottla_broker::admin_log::listed;
-use ottla_metadata::{Elected, Election};
+use ottla_metadata::{Election, PartitionElectionResult};
 
 /// Submits the elections to the quorum, and responds once the leaders are in the image.
 pub async fn handle(ctx: &Context, request: ElectLeadersRequest) -> Reply<ElectLeadersResponse> {
@@ -24,7 +24,8 @@ pub async fn handle(ctx: &Context, request: ElectLeadersRequest) -> Reply<ElectL
             let requested = ctx.administer(|services, log| async move {
                 let kind = if matches!(election, Election::Unclean) { "unclean" } else { "preferred" };
                 let elected = services.metadata.elect_leaders(election, partitions).await?;
-                let won: Vec<&Elected> = elected.iter().filter(|(_, _, outcome)| outcome.is_ok()).collect();
+                let won: Vec<&PartitionElectionResult> =
+                    elected.iter().filter(|(_, _, outcome)| outcome.is_ok()).collect();
                 for of_topic in won.chunk_by(|one, next| one.0 == next.0) {
                     let topic = &of_topic[0].0;
                     let indexes = listed(of_topic.iter().map(|(_, index, _)| index));
@@ -67,7 +68,7 @@ fn partitions(topics: &[TopicPartitions]) -> Vec<(String, PartitionIndex)> {
 }
 
 /// Groups the outcomes by topic.
-fn results(elected: Vec<Elected>) -> Vec<ReplicaElectionResult> {
+fn results(elected: Vec<PartitionElectionResult>) -> Vec<ReplicaElectionResult> {
     let mut results: Vec<ReplicaElectionResult> = Vec::new();
     for (topic, index, outcome) in elected {
         let result = PartitionResult::default().with_partition_id(index).with_error_message(None);

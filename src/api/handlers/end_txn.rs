@@ -15,7 +15,7 @@ use ottla_base::ids::ProducerIdentity;
 use ottla_coordinator::transaction::{EPOCH_PER_TRANSACTION, EndTransaction};
 
 const KNOWS_FENCED: i16 = 2;
-const RAISES_EPOCH: i16 = 5;
+const EPOCH_BUMP_SINCE: i16 = 5;
 
 pub async fn handle(ctx: &Context, request: EndTxnRequest) -> Reply<EndTxnResponse> {
     if let Err(code) = check_transactional_id(ctx, &request.transactional_id) {
@@ -28,12 +28,12 @@ pub async fn handle(ctx: &Context, request: EndTxnRequest) -> Reply<EndTxnRespon
             id: request.transactional_id.as_str().into(),
             producer: ProducerIdentity { id: request.producer_id.0, epoch: request.producer_epoch },
             committed: request.committed,
-            client_version: if version >= RAISES_EPOCH { EPOCH_PER_TRANSACTION } else { 0 },
+            client_version: if version >= EPOCH_BUMP_SINCE { EPOCH_PER_TRANSACTION } else { 0 },
             new_producer_id,
         };
         let response = EndTxnResponse::default();
         match services.transactions.decide(&request.transactional_id, end).await {
-            Ok(next) if version >= RAISES_EPOCH => {
+            Ok(next) if version >= EPOCH_BUMP_SINCE => {
                 response.with_producer_id(WireProducerId(next.id)).with_producer_epoch(next.epoch)
             }
             Ok(_) => response,

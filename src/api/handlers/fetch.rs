@@ -20,7 +20,7 @@ use std::time::Duration;
 use kafka_protocol::messages::FetchRequest;
 
 use crate::context::Context;
-use crate::fetch_body::{Fetched, FetchedPartition, NAMES_LEADERS_SINCE};
+use crate::fetch_body::{CURRENT_LEADER_SINCE, FetchResponseBody, FetchedPartition};
 use crate::fetch_gaps::{gap_format, without_gaps};
 use crate::redirects::Redirects;
 use crate::reply::Reply;
@@ -30,7 +30,7 @@ use ottla_broker::fetch_session::{FetchKey, FetchReader, SessionRequest, changed
 use ottla_config::later_settings;
 use ottla_metadata::ClusterImage;
 use ottla_partitions::{
-    DeferredBatches, DiskCare, Fetch, FetchParams, FetchTarget, Isolation, Partition, PartitionFetch, Read,
+    DeferredBatches, DiskMaintenance, Fetch, FetchParams, FetchTarget, Isolation, Partition, PartitionFetch, Read,
     brokers_in_rack, count_streamed, private_fields, take_deferred,
 };
 use ottla_wire::reply::Body;
@@ -38,9 +38,9 @@ use ottla_wire::reply::Body;
 /// The replica id of Kafka's debugging consumer, which reads up to the log end.
 const DEBUGGING_CONSUMER: i32 = -2;
 /// From this version on a consumer may read from followers (KIP-392).
-const FROM_FOLLOWERS_SINCE: i16 = 11;
+const FOLLOWER_FETCH_SINCE: i16 = 11;
 /// The first version in which clients understand KAFKA_STORAGE_ERROR.
-const KNOWS_STORAGE_ERRORS_SINCE: i16 = 6;
+const STORAGE_ERROR_SINCE: i16 = 6;
 /// From this version on there are sessions, and the response has a field for their errors.
 const SESSIONS_SINCE: i16 = 7;
 const SESSION_ERRORS: [ErrorCode; 3] =
@@ -66,7 +66,7 @@ pub async fn handle(ctx: &Context, request: FetchRequest) -> Reply<Body> {
         Fetch::new(&services.env, params, find(ctx, is_follower, &requested.wanted)).note_synced();
         return Reply::Now(empty(version, ErrorCode::None, 0, 0));
     }
-    DiskCare(&services.partitions).note_full_directories(BrokerId(replica), &request);
+    DiskMaintenance(&services.partitions).record_full_directories(BrokerId(replica), &request);
     let plan = match ctx.fault_among(if version >= SESSIONS_SINCE { &SESSION_ERRORS } else { &[] }) {
         Some(error) => Err(error),
         None if replica < DEBUGGING_CONSUMER => Err(ErrorCode::InvalidRequest),
@@ -93,7 +93,7 @@ pub async fn handle(ctx: &Context, request: FetchRequest) -> Reply<Body> {
         let sizes = reads.iter().flatten().map(Read::bytes).chain(deferred.values().map(DeferredBatches::bytes));
         let record_bytes: usize = sizes.clone().sum();
         let bytes = RESPONSE_BYTES + record_bytes + sizes.filter(|bytes| *bytes > 0).count() * PARTITION_BYTES;
-        DiskCare(&services.partitions).note_fetch(&services.env, is_repair && bytes > RESPONSE_BYTES);
+        DiskMaintenance(&services.partitions).note_fetch(&services.env, is_repair && bytes > RESPONSE_BYTES);
         let throttle_ms = if is_follower || is_repair { 0 } else { ctx.throttle_fetch(bytes) };
         if throttle_ms > 0 {
             // An existing session continues from its previous state. A new session is discarded, and the client never
@@ -116,8 +116,8 @@ pub async fn handle(ctx: &Context, request: FetchRequest) -> Reply<Body> {
         });
         let partitions = partitions.inspect(|partition| ctx.count_error(partition.error)).collect();
         let nodes = redirects.nodes();
-        let response =
-            Fetched { throttle_time_ms: 0, error: ErrorCode::None, session_id: plan.session_id, partitions, nodes };
+        let session_id = plan.session_id;
+        let response = FetchResponseBody { throttle_time_ms: 0, error: ErrorCode::None, session_id, partitions, nodes };
         response.encode_streamed(version, gives_durable_ends, deferred).holding(memory)
     }))
 }
@@ -135,7 +135,7 @@ fn params(ctx: &Context, request: &FetchRequest, replica: i32, image: &ClusterIm
             (_, 1) => Isolation::ReadCommitted,
             _ => Isolation::ReadUncommitted,
         },
-        leader_only: follower.is_some() || (version < FROM_FOLLOWERS_SINCE && replica != DEBUGGING_CONSUMER),
+        leader_only: follower.is_some() || (version < FOLLOWER_FETCH_SINCE && replica != DEBUGGING_CONSUMER),
         rack_brokers: match follower {
             Some(_) => Vec::new(),
             None => brokers_in_rack(&config, image, &request.rack_id, &ctx.connection.listener),
@@ -172,7 +172,7 @@ fn hosted(ctx: &Context, image: &ClusterImage, key: &FetchKey) -> Result<Arc<Par
 }
 
 fn empty(version: i16, error: ErrorCode, session_id: i32, throttle_time_ms: i32) -> Body {
-    let response = Fetched { throttle_time_ms, error, session_id, partitions: Vec::new(), nodes: Vec::new() };
+    let response = FetchResponseBody { throttle_time_ms, error, session_id, partitions: Vec::new(), nodes: Vec::new() };
     Body::from_parts(response.encode(version))
 }
 
@@ -180,11 +180,11 @@ fn empty(version: i16, error: ErrorCode, session_id: i32, throttle_time_ms: i32)
 /// another broker leads the partition.
 fn refused(version: i16, key: FetchKey, error: ErrorCode, redirects: &mut Redirects<'_>) -> FetchedPartition {
     let is_elsewhere = matches!(error, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch);
-    let leader = (is_elsewhere && version >= NAMES_LEADERS_SINCE)
+    let leader = (is_elsewhere && version >= CURRENT_LEADER_SINCE)
         .then(|| redirects.leader(key.topic_id.into(), key.partition))
         .flatten();
     let error = match error {
-        ErrorCode::KafkaStorageError if version < KNOWS_STORAGE_ERRORS_SINCE => ErrorCode::NotLeaderOrFollower,
+        ErrorCode::KafkaStorageError if version < STORAGE_ERROR_SINCE => ErrorCode::NotLeaderOrFollower,
         error => error,
     };
     // Kafka has an empty list of aborted transactions, not null, for a partition that it did not look at.

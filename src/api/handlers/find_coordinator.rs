@@ -25,7 +25,7 @@ use ottla_coordinator::share::SharePartitionKey;
 use ottla_metadata::{ClusterImage, Endpoint};
 
 /// The first version in which a request can contain multiple keys.
-const MANY_KEYS: i16 = 4;
+const BATCHED_KEYS_SINCE: i16 = 4;
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
@@ -39,7 +39,7 @@ type FoundCoordinator<'a> = Result<(BrokerId, &'a Endpoint), ApiError>;
 /// Finds the coordinator of every key.
 pub async fn handle(ctx: &Context, request: FindCoordinatorRequest) -> Reply<FindCoordinatorResponse> {
     let version = ctx.request.version;
-    let keys = if version < MANY_KEYS { vec![request.key] } else { request.coordinator_keys };
+    let keys = if version < BATCHED_KEYS_SINCE { vec![request.key] } else { request.coordinator_keys };
     let key_type = request.key_type;
     let topic = match topic_of(key_type, version) {
         Ok(topic) => topic,
@@ -94,7 +94,7 @@ fn response<'a>(
         let found = find(key.as_str());
         wire(key, found)
     });
-    if version >= MANY_KEYS {
+    if version >= BATCHED_KEYS_SINCE {
         return FindCoordinatorResponse::default().with_coordinators(coordinators.collect());
     }
     let only = coordinators.next().unwrap_or_default();

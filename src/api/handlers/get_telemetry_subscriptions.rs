@@ -13,7 +13,7 @@ use ottla_base::ids::KafkaUuid;
 use ottla_records::Codec;
 
 /// The accepted compression codecs in order of preference, which is the same as Kafka's.
-const ACCEPTED: [Codec; 4] = [Codec::Zstd, Codec::Lz4, Codec::Gzip, Codec::Snappy];
+const ACCEPTED_CODECS: [Codec; 4] = [Codec::Zstd, Codec::Lz4, Codec::Gzip, Codec::Snappy];
 
 pub async fn handle(
     ctx: &Context,
@@ -35,7 +35,7 @@ pub async fn handle(
         response
             .with_client_instance_id(instance.into())
             .with_subscription_id(granted.subscription_id)
-            .with_accepted_compression_types(ACCEPTED.map(|codec| codec as i8).to_vec())
+            .with_accepted_compression_types(ACCEPTED_CODECS.map(|codec| codec as i8).to_vec())
             .with_push_interval_ms(granted.interval_ms)
             .with_telemetry_max_bytes(services.config.load().broker().telemetry_max_bytes)
             .with_delta_temporality(true)

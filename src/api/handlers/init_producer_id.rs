@@ -23,7 +23,7 @@ use ottla_coordinator::transaction::InitTransactionalId;
 use ottla_wire::bridge;
 
 const KNOWS_FENCED: i16 = 4;
-const KNOWS_TWO_PHASE: i16 = 6;
+const TWO_PHASE_COMMIT_SINCE: i16 = 6;
 /// How long the handler waits for the end of another producer's transaction, and how often it checks.
 const TIMEOUT: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_millis(5);
@@ -32,7 +32,7 @@ pub async fn handle(ctx: &Context, request: InitProducerIdRequest) -> Reply<Init
     let version = ctx.request.version;
     let services = ctx.services.clone();
     let mut response = InitProducerIdResponse::default();
-    if version >= KNOWS_TWO_PHASE {
+    if version >= TWO_PHASE_COMMIT_SINCE {
         // No transaction of an earlier producer is open.
         bridge::carry_i64(&mut response.unknown_tagged_fields, bridge::ONGOING_PRODUCER_ID, -1);
         bridge::carry_i16(&mut response.unknown_tagged_fields, bridge::ONGOING_PRODUCER_EPOCH, -1);

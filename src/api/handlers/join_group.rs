@@ -19,25 +19,25 @@ use crate::new_state::admit_member;
 use crate::reply::Reply;
 use crate::translate::text;
 use ottla_base::error::ErrorCode;
-use ottla_coordinator::group::{JoinGroup, JoinRefused, Joined, JoinedMember, Protocol};
+use ottla_coordinator::group::{JoinGroup, JoinRejected, Joined, JoinedMember, Protocol};
 
 /// From this version on a member without an id is first given one.
-const MEMBER_ID_FIRST: i16 = 4;
+const MEMBER_ID_REQUIRED_SINCE: i16 = 4;
 /// From this version on the protocol may be null.
-const NULL_PROTOCOL: i16 = 7;
+const NULL_PROTOCOL_SINCE: i16 = 7;
 /// From this version on a leader can be told to skip the assignment.
-const SKIP_ASSIGNMENT: i16 = 9;
+const SKIP_ASSIGNMENT_SINCE: i16 = 9;
 
 /// Joins the group and waits for its generation to begin.
 pub async fn handle(ctx: &Context, request: JoinGroupRequest) -> Reply<JoinGroupResponse> {
     let version = ctx.request.version;
     if request.group_id.is_empty() {
         let member_id = Arc::from(request.member_id.as_str());
-        return Reply::Now(refused(version, JoinRefused { code: ErrorCode::InvalidGroupId, member_id }));
+        return Reply::Now(refused(version, JoinRejected { code: ErrorCode::InvalidGroupId, member_id }));
     }
     let offered_bytes = request.protocols.iter().map(|offered| offered.metadata.len()).sum();
     if let Err(rejected) = admit_member(ctx, &request.group_id, request.member_id.is_empty(), offered_bytes).await {
-        return Reply::Now(refused(version, JoinRefused { code: rejected.code, member_id: "".into() }));
+        return Reply::Now(refused(version, JoinRejected { code: rejected.code, member_id: "".into() }));
     }
     let join = join(ctx, &request);
     let group = join.group.clone();
@@ -46,7 +46,7 @@ pub async fn handle(ctx: &Context, request: JoinGroupRequest) -> Reply<JoinGroup
         match response.await {
             Ok(Ok(outcome)) => joined(outcome),
             Ok(Err(outcome)) => refused(version, outcome),
-            Err(code) => refused(version, JoinRefused { code, member_id: "".into() }),
+            Err(code) => refused(version, JoinRejected { code, member_id: "".into() }),
         }
     }))
 }
@@ -72,8 +72,8 @@ fn join(ctx: &Context, request: &JoinGroupRequest) -> JoinGroup {
         rebalance_timeout_ms: if version == 0 { request.session_timeout_ms } else { request.rebalance_timeout_ms },
         protocol_type: Arc::from(request.protocol_type.as_str()),
         protocols: request.protocols.iter().map(protocol).collect(),
-        takes_member_id_first: version >= MEMBER_ID_FIRST,
-        takes_skip_assignment: version >= SKIP_ASSIGNMENT,
+        takes_member_id_first: version >= MEMBER_ID_REQUIRED_SINCE,
+        takes_skip_assignment: version >= SKIP_ASSIGNMENT_SINCE,
         reason: request.reason.as_deref().map(Arc::from),
         // Clients whose requests arrive in envelopes share one inter-broker connection, and report no client software
         // on it.
@@ -98,8 +98,8 @@ fn joined(outcome: Joined) -> JoinGroupResponse {
         .with_members(outcome.members.iter().map(member).collect())
 }
 
-fn refused(version: i16, outcome: JoinRefused) -> JoinGroupResponse {
-    let no_protocol = if version < NULL_PROTOCOL { Some(text("")) } else { None };
+fn refused(version: i16, outcome: JoinRejected) -> JoinGroupResponse {
+    let no_protocol = if version < NULL_PROTOCOL_SINCE { Some(text("")) } else { None };
     JoinGroupResponse::default()
         .with_error_code(outcome.code.code())
         .with_protocol_name(no_protocol)
@@ -112,7 +112,7 @@ mod tests {
 
     #[test]
     fn a_refused_join_names_no_generation() {
-        let outcome = || JoinRefused { code: ErrorCode::MemberIdRequired, member_id: "m".into() };
+        let outcome = || JoinRejected { code: ErrorCode::MemberIdRequired, member_id: "m".into() };
         let response = refused(4, outcome());
         assert_eq!((response.error_code, response.generation_id, &*response.member_id), (79, -1, "m"));
         assert_eq!(response.protocol_name.as_deref(), Some(""));

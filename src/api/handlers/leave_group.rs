@@ -10,14 +10,14 @@ use kafka_protocol::messages::leave_group_response::MemberResponse;
 use kafka_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 
 use crate::context::Context;
-use crate::departures::DepartureWatch;
+use crate::departures::MemberDisconnectWatch;
 use crate::reply::Reply;
 use crate::translate::text;
 use ottla_base::error::ErrorCode;
 use ottla_coordinator::group::{LeaveGroup, Leaving, Left};
 
 /// From this version on several members can leave at once.
-const BATCH: i16 = 3;
+const BATCH_LEAVE_SINCE: i16 = 3;
 
 /// Removes the members from their group.
 pub async fn handle(ctx: &Context, request: LeaveGroupRequest) -> Reply<LeaveGroupResponse> {
@@ -30,14 +30,14 @@ pub async fn handle(ctx: &Context, request: LeaveGroupRequest) -> Reply<LeaveGro
         instance_id: member.group_instance_id.as_deref().map(Arc::from),
         reason: member.reason.as_deref().filter(|reason| !reason.is_empty()).map(Arc::from),
     };
-    let members = if version < BATCH {
+    let members = if version < BATCH_LEAVE_SINCE {
         vec![Leaving { member_id: Arc::from(request.member_id.as_str()), instance_id: None, reason: None }]
     } else {
         request.members.iter().map(leaving).collect()
     };
     let group: Arc<str> = Arc::from(request.group_id.as_str());
     let watch = match &members[..] {
-        [Leaving { member_id, reason: None, .. }] => Some(DepartureWatch::new(ctx, &group, member_id)),
+        [Leaving { member_id, reason: None, .. }] => Some(MemberDisconnectWatch::new(ctx, &group, member_id)),
         _ => None,
     };
     let leave = LeaveGroup { group: group.clone(), client_id: ctx.request.client_id.clone(), members };
@@ -57,7 +57,7 @@ fn response(version: i16, outcome: Result<Vec<Left>, ErrorCode>) -> LeaveGroupRe
         Ok(left) => left,
         Err(code) => return LeaveGroupResponse::default().with_error_code(code.code()),
     };
-    if version < BATCH {
+    if version < BATCH_LEAVE_SINCE {
         let code = left.first().map_or(ErrorCode::None, |left| left.code);
         return LeaveGroupResponse::default().with_error_code(code.code());
     }

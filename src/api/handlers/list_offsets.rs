@@ -20,7 +20,7 @@ use crate::context::Context;
 use crate::reply::Reply;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex};
-use ottla_broker::offset_lookups::{Located, Lookup, is_known, locate, special};
+use ottla_broker::offset_lookups::{Lookup, TimestampLookupResult, is_known, locate, special};
 use ottla_metadata::ClusterImage;
 use ottla_partitions::private_fields::PRODUCERS_TAG;
 use ottla_partitions::{Isolation, OffsetReader};
@@ -28,7 +28,7 @@ use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 const CONSUMER: i32 = -1;
 /// The replica ID of a tool that compares replicas (`ListOffsetsRequest.DEBUGGING_REPLICA_ID`). Followers serve it too.
-const DEBUGGER: i32 = -2;
+const DEBUGGING_REPLICA_ID: i32 = -2;
 const READ_COMMITTED: i8 = 1;
 
 /// Looks up all partitions concurrently.
@@ -39,7 +39,7 @@ pub async fn handle(ctx: &Context, request: ListOffsetsRequest) -> Reply<ListOff
         ctx,
         image: &image,
         isolation: isolation(*request.replica_id, request.isolation_level),
-        leader_only: *request.replica_id != DEBUGGER,
+        leader_only: *request.replica_id != DEBUGGING_REPLICA_ID,
         timeout: timeout_ms.filter(|ms| *ms > 0).map(Duration::from_millis),
         duplicates: duplicates(&request.topics),
     };
@@ -126,7 +126,11 @@ impl OffsetLookups<'_> {
         }
     }
 
-    async fn locate(&self, topic: &str, requested: &ListOffsetsPartition) -> Result<Option<Located>, ErrorCode> {
+    async fn locate(
+        &self,
+        topic: &str,
+        requested: &ListOffsetsPartition,
+    ) -> Result<Option<TimestampLookupResult>, ErrorCode> {
         if self.duplicates.contains(&(topic, requested.partition_index)) {
             return Err(ErrorCode::InvalidRequest);
         }

@@ -28,7 +28,7 @@ use ottla_coordinator::group::{CommitOffsets, CommitPartition};
 use ottla_wire::bridge;
 
 /// From this version on clients know `GroupIdNotFound`.
-const KNOWS_GROUP_ID_NOT_FOUND: i16 = 9;
+const GROUP_ID_NOT_FOUND_SINCE: i16 = 9;
 /// From this version on topics are named by id.
 const TOPIC_IDS: i16 = 10;
 /// The retention time value that means the request does not specify one.
@@ -55,7 +55,7 @@ pub async fn handle(ctx: &Context, request: OffsetCommitRequest) -> Reply<Offset
         member_id: Arc::from(request.member_id.as_str()),
         instance_id: request.group_instance_id.as_deref().map(Arc::from),
         retention_ms: Some(request.retention_time_ms).filter(|time_ms| *time_ms != NO_RETENTION_TIME),
-        knows_group_id_not_found: ctx.request.version >= KNOWS_GROUP_ID_NOT_FOUND,
+        knows_group_id_not_found: ctx.request.version >= GROUP_ID_NOT_FOUND_SINCE,
         transaction: None,
         topics: known,
     };
@@ -69,7 +69,7 @@ pub async fn handle(ctx: &Context, request: OffsetCommitRequest) -> Reply<Offset
 /// only if it is the first on its connection, the first after the connection has described groups, or comes from Java's
 /// admin client.
 fn is_reset(ctx: &Context, commit: &CommitOffsets) -> bool {
-    let is_first = || ctx.connection.sets_offsets_of.lock().as_ref() != Some(&commit.group);
+    let is_first = || ctx.connection.offset_reset_group.lock().as_ref() != Some(&commit.group);
     commit.generation < 0
         && commit.member_id.is_empty()
         && (ctx.request.client_id.starts_with("adminclient") || is_first())
@@ -90,7 +90,7 @@ fn reset(ctx: &Context, commit: CommitOffsets) -> BoxFuture<'static, Result<Vec<
         let set = listed(offsets.iter().zip(codes).filter(|(_, (_, code))| !code.is_error()).map(|(offset, _)| offset));
         if !set.is_empty() {
             log.note(format_args!("group {group:?} offsets set by a non-member: {set}"));
-            *connection.sets_offsets_of.lock() = Some(group);
+            *connection.offset_reset_group.lock() = Some(group);
         }
         Ok(outcomes)
     }))

@@ -31,21 +31,21 @@ use ottla_metadata::ClusterImage;
 use ottla_wire::bridge;
 
 /// The first version with a top-level error code.
-const TOP_ERROR: i16 = 2;
+const TOP_LEVEL_ERROR_SINCE: i16 = 2;
 /// The first version in which a request can contain multiple groups.
-const MANY_GROUPS: i16 = 8;
+const BATCHED_GROUPS_SINCE: i16 = 8;
 /// From this version on topics are named by id.
 const TOPIC_IDS: i16 = 10;
 
 /// The partitions of one group to fetch; `None` means all.
-type WantedTopics = Option<Vec<(TopicName, Vec<PartitionIndex>)>>;
+type OffsetFetchTopics = Option<Vec<(TopicName, Vec<PartitionIndex>)>>;
 
 /// One group of a request.
-struct WantedGroup {
+struct QueriedGroup {
     group: WireGroupId,
     /// The requesting member and its epoch.
     member: Option<(MemberId, i32)>,
-    topics: WantedTopics,
+    topics: OffsetFetchTopics,
     /// The requested partitions whose topic ID is unknown.
     unknown: Vec<(TopicId, Vec<PartitionIndex>)>,
 }
@@ -60,7 +60,7 @@ pub async fn handle(ctx: &Context, request: OffsetFetchRequest) -> Reply<OffsetF
     let require_stable = request.require_stable;
     let wanted = wanted(version, &image, request);
     let mut seen = BTreeSet::new();
-    let fetch = |WantedGroup { group, member, topics, .. }: &WantedGroup| {
+    let fetch = |QueriedGroup { group, member, topics, .. }: &QueriedGroup| {
         let group: Arc<str> = Arc::from(group.as_str());
         let reply = if version == 0 {
             Err(ErrorCode::UnsupportedVersion)
@@ -82,13 +82,13 @@ pub async fn handle(ctx: &Context, request: OffsetFetchRequest) -> Reply<OffsetF
 }
 
 /// The groups of a request, with the partitions to fetch.
-fn wanted(version: i16, image: &ClusterImage, request: OffsetFetchRequest) -> Vec<WantedGroup> {
+fn wanted(version: i16, image: &ClusterImage, request: OffsetFetchRequest) -> Vec<QueriedGroup> {
     let name = |name: &str| TopicName::from(name);
-    if version < MANY_GROUPS {
+    if version < BATCHED_GROUPS_SINCE {
         let topics = request.topics.map(|topics| {
             topics.into_iter().map(|topic| (name(topic.name.as_str()), topic.partition_indexes)).collect()
         });
-        return vec![WantedGroup { group: request.group_id, member: None, topics, unknown: Vec::new() }];
+        return vec![QueriedGroup { group: request.group_id, member: None, topics, unknown: Vec::new() }];
     }
     let group = |group: OffsetFetchRequestGroup| {
         let mut unknown = Vec::new();
@@ -108,21 +108,21 @@ fn wanted(version: i16, image: &ClusterImage, request: OffsetFetchRequest) -> Ve
         let topics = group.topics.map(|topics| topics.into_iter().filter_map(named).collect());
         let member = group.member_id.as_deref().filter(|_| group.member_epoch >= 0);
         let member = member.map(|member_id| (MemberId::from(member_id), group.member_epoch));
-        WantedGroup { group: group.group_id, member, topics, unknown }
+        QueriedGroup { group: group.group_id, member, topics, unknown }
     };
     request.groups.into_iter().map(group).collect()
 }
 
-fn response(version: i16, image: &ClusterImage, groups: Vec<(WantedGroup, FetchedOffsets)>) -> OffsetFetchResponse {
-    if version >= MANY_GROUPS {
+fn response(version: i16, image: &ClusterImage, groups: Vec<(QueriedGroup, FetchedOffsets)>) -> OffsetFetchResponse {
+    if version >= BATCHED_GROUPS_SINCE {
         let by_id = (version >= TOPIC_IDS).then_some(image);
         let groups = groups.into_iter().map(|(wanted, fetched)| group_response(wanted, fetched, by_id)).collect();
         return OffsetFetchResponse::default().with_groups(groups);
     }
-    let Some((WantedGroup { topics, .. }, fetched)) = groups.into_iter().next() else { return Default::default() };
+    let Some((QueriedGroup { topics, .. }, fetched)) = groups.into_iter().next() else { return Default::default() };
     match fetched {
         Ok(fetched) => OffsetFetchResponse::default().with_topics(fetched.iter().map(topic_response).collect()),
-        Err(code) if version >= TOP_ERROR => OffsetFetchResponse::default().with_error_code(code.code()),
+        Err(code) if version >= TOP_LEVEL_ERROR_SINCE => OffsetFetchResponse::default().with_error_code(code.code()),
         Err(code) => {
             let topics = topics.unwrap_or_default().into_iter().map(|(topic, indexes)| refused(topic, indexes, code));
             OffsetFetchResponse::default().with_topics(topics.map(|topic| topic_response(&topic)).collect())
@@ -152,7 +152,7 @@ fn topic_response(topic: &FetchedTopic) -> OffsetFetchResponseTopic {
 /// Converts a group to the response format of versions 8 and later. If the version uses topic IDs, `by_id` is the image
 /// in which they are looked up.
 fn group_response(
-    wanted: WantedGroup,
+    wanted: QueriedGroup,
     fetched: FetchedOffsets,
     by_id: Option<&ClusterImage>,
 ) -> OffsetFetchResponseGroup {
@@ -196,7 +196,7 @@ mod tests {
 
     fn response_for(version: i16, fetched: FetchedOffsets) -> OffsetFetchResponse {
         let topics = Some(vec![(TopicName::from("t"), vec![3])]);
-        let wanted = WantedGroup { group: WireGroupId(text("g")), member: None, topics, unknown: Vec::new() };
+        let wanted = QueriedGroup { group: WireGroupId(text("g")), member: None, topics, unknown: Vec::new() };
         response(version, &ClusterImage::default(), vec![(wanted, fetched)])
     }
 

@@ -31,7 +31,7 @@ use crate::authorizer::{Operation, ResourceType};
 use crate::context::Context;
 use crate::delay_topics;
 use crate::new_state::admit_producer;
-use crate::produce_response::{Appending, TopicAppends, defer_to_new_leader, respond, wait_for_acks};
+use crate::produce_response::{PendingAppendResult, TopicAppends, defer_to_new_leader, respond, wait_for_acks};
 use crate::reply::Reply;
 use crate::sent_batch::SentBatch;
 use crate::sequence_gaps::{Gap, check_first_batch};
@@ -41,7 +41,7 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::internal_topics;
 use ottla_broker::deadlines::write_timeout;
 use ottla_metadata::{ClusterImage, Topic};
-use ottla_partitions::{Acks, AppendRefused, Verified, delay_of};
+use ottla_partitions::{Acks, AppendRejected, TxnVerificationState, delay_of};
 use ottla_records::{BatchHeader, Codec, restored};
 use ottla_wire::frame::SMALL_FRAME_BYTES;
 
@@ -74,7 +74,7 @@ pub async fn handle(ctx: &Context, request: ProduceRequest) -> Reply<ProduceResp
             let gap = gaps.take_before(&topic_data, &sent);
             let mut outcome = match (acks, topic) {
                 (Ok(acks), Ok(topic)) => {
-                    let verified = verified.remove(&(topic.id, index)).unwrap_or(Ok(Verified::Open));
+                    let verified = verified.remove(&(topic.id, index)).unwrap_or(Ok(TxnVerificationState::Open));
                     append(ctx, &image, topic, PartitionAppend { data, gap, acks, verified }).await
                 }
                 (Err(code), _) | (Ok(_), Err(code)) => Err(code.into()),
@@ -85,7 +85,7 @@ pub async fn handle(ctx: &Context, request: ProduceRequest) -> Reply<ProduceResp
             }
             match (&outcome, topic, ctx.registered()) {
                 (Ok(_), Ok(topic), Some(client)) => client.wrote(topic.id, sent.bytes, ctx.received),
-                (Err(refused), Ok(topic), _) => ctx.note_refused_batch(topic, sent, refused),
+                (Err(refused), Ok(topic), _) => ctx.record_rejected_batch(topic, sent, refused),
                 _ => {}
             }
             partitions.push((index, outcome));
@@ -148,10 +148,10 @@ struct PartitionAppend {
     data: PartitionProduceData,
     gap: Option<Gap>,
     acks: Acks,
-    verified: Result<Verified, ErrorCode>,
+    verified: Result<TxnVerificationState, ErrorCode>,
 }
 
-async fn append(ctx: &Context, image: &ClusterImage, topic: &Topic, request: PartitionAppend) -> Appending {
+async fn append(ctx: &Context, image: &ClusterImage, topic: &Topic, request: PartitionAppend) -> PendingAppendResult {
     let PartitionAppend { data, gap, acks, verified } = request;
     let partition = ctx.services.partitions.of(topic, data.index)?;
     ctx.services.partitions.room_for(&partition).await;
@@ -169,7 +169,7 @@ async fn append(ctx: &Context, image: &ClusterImage, topic: &Topic, request: Par
         return Err(ErrorCode::UnsupportedCompressionType.into());
     }
     if let Err(rejected) = admit_producer(ctx, &partition, &records) {
-        return Err(AppendRefused { code: rejected.code, message: rejected.message, records: Vec::new() });
+        return Err(AppendRejected { code: rejected.code, message: rejected.message, records: Vec::new() });
     }
     if let Some(delay) = delay_of(&partition) {
         Box::pin(delay_topics::check_produced(&ctx.services, &partition, &delay, &records)).await?;

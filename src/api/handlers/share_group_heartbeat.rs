@@ -9,13 +9,13 @@ use kafka_protocol::messages::share_group_heartbeat_response::{Assignment, Topic
 use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 
 use crate::context::Context;
-use crate::departures::DepartureWatch;
+use crate::departures::MemberDisconnectWatch;
 use crate::new_state::admit_member;
 use crate::reply::Reply;
 use crate::translate::{message, text};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{PartitionIndex, TopicId, TopicName};
-use ottla_coordinator::group::{PartitionsByTopic, ShareGroupHeartbeat, ShareMemberAlive};
+use ottla_coordinator::group::{PartitionsByTopic, ShareGroupHeartbeat, ShareHeartbeatReply};
 
 /// Sends the heartbeat to the group's coordinator.
 pub async fn handle(ctx: &Context, request: ShareGroupHeartbeatRequest) -> Reply<ShareGroupHeartbeatResponse> {
@@ -38,13 +38,13 @@ pub async fn handle(ctx: &Context, request: ShareGroupHeartbeatRequest) -> Reply
     {
         return Reply::Now(refused(&rejected));
     }
-    let watch = (heartbeat.epoch < 0).then(|| DepartureWatch::new(ctx, &group, &heartbeat.member_id));
+    let watch = (heartbeat.epoch < 0).then(|| MemberDisconnectWatch::new(ctx, &group, &heartbeat.member_id));
     let response = ctx.services.groups.send(&group, heartbeat);
     let services = ctx.services.clone();
     Reply::Later(Box::pin(async move {
         match response.await {
             Ok(Ok(mut alive)) => {
-                watch.into_iter().for_each(DepartureWatch::begin);
+                watch.into_iter().for_each(MemberDisconnectWatch::begin);
                 if let Some(initialization) = alive.initialization.take() {
                     services.share_offsets.begin_initialization(initialization);
                 }
@@ -56,7 +56,7 @@ pub async fn handle(ctx: &Context, request: ShareGroupHeartbeatRequest) -> Reply
     }))
 }
 
-fn heartbeat_response(alive: ShareMemberAlive) -> ShareGroupHeartbeatResponse {
+fn heartbeat_response(alive: ShareHeartbeatReply) -> ShareGroupHeartbeatResponse {
     ShareGroupHeartbeatResponse::default()
         .with_member_id(Some(text(&alive.member_id)))
         .with_member_epoch(alive.epoch)

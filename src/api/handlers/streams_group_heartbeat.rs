@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use crate::context::Context;
-use crate::departures::DepartureWatch;
+use crate::departures::MemberDisconnectWatch;
 use crate::new_state::admit_member;
 use crate::reply::Reply;
 use crate::streams_messages::{
@@ -18,7 +18,8 @@ use crate::streams_messages::{
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{PartitionIndex, TopicName};
 use ottla_coordinator::group::{
-    EndpointPartitions, StreamsGroupHeartbeat, StreamsMemberAlive, StreamsStatus, TaskId, Tasks, task_lists, tasks_of,
+    EndpointPartitions, StreamsGroupHeartbeat, StreamsHeartbeatReply, StreamsStatus, TaskId, Tasks, task_lists,
+    tasks_of,
 };
 
 /// The timeout value that means the request does not specify one.
@@ -41,13 +42,13 @@ pub async fn handle(ctx: &Context, request: StreamsGroupHeartbeatRequest) -> Rep
     {
         return Reply::Now(refused(rejected));
     }
-    let watch = (heartbeat.epoch < 0).then(|| DepartureWatch::new(ctx, &group, &heartbeat.member_id));
+    let watch = (heartbeat.epoch < 0).then(|| MemberDisconnectWatch::new(ctx, &group, &heartbeat.member_id));
     let response = ctx.services.groups.send(&group, heartbeat);
     let ctx = ctx.clone();
     Reply::Later(Box::pin(async move {
         match response.await {
             Ok(Ok(alive)) => {
-                watch.into_iter().for_each(DepartureWatch::begin);
+                watch.into_iter().for_each(MemberDisconnectWatch::begin);
                 let more = match alive.missing_topics.is_empty() {
                     true => String::new(),
                     false => ctx.create_streams_topics(&alive.missing_topics).await,
@@ -87,7 +88,7 @@ fn heartbeat(ctx: &Context, request: StreamsGroupHeartbeatRequest) -> StreamsGro
     }
 }
 
-fn heartbeat_response(alive: StreamsMemberAlive, more: &str) -> StreamsGroupHeartbeatResponse {
+fn heartbeat_response(alive: StreamsHeartbeatReply, more: &str) -> StreamsGroupHeartbeatResponse {
     let status = |(status, detail): (StreamsStatus, String)| {
         let more = if status == StreamsStatus::MissingInternalTopics { more } else { "" };
         StatusValue { code: status as i8, detail: format!("{detail}{more}").into() }

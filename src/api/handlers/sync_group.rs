@@ -18,7 +18,7 @@ use ottla_base::error::ErrorCode;
 use ottla_coordinator::group::{MemberId, SyncGroup, Synced};
 
 /// From this version on the protocol must be named.
-const NAMES_PROTOCOL: i16 = 5;
+const PROTOCOL_NAME_SINCE: i16 = 5;
 
 /// Sends the request to the group's coordinator, and waits for the member's assignment.
 pub async fn handle(ctx: &Context, request: SyncGroupRequest) -> Reply<SyncGroupResponse> {
@@ -33,7 +33,7 @@ pub async fn handle(ctx: &Context, request: SyncGroupRequest) -> Reply<SyncGroup
 
 fn check(version: i16, request: &SyncGroupRequest) -> Result<(), ErrorCode> {
     let names_protocol = request.protocol_type.is_some() && request.protocol_name.is_some();
-    if version >= NAMES_PROTOCOL && !names_protocol {
+    if version >= PROTOCOL_NAME_SINCE && !names_protocol {
         return Err(ErrorCode::InconsistentGroupProtocol);
     }
     if request.group_id.is_empty() { Err(ErrorCode::InvalidGroupId) } else { Ok(()) }

@@ -25,9 +25,9 @@ use ottla_coordinator::OpenTransaction;
 use ottla_coordinator::group::{CommitOffsets, CommitPartition, TopicOutcome};
 use ottla_wire::bridge;
 
-const KNOWS_LOADING: i16 = 2;
-const KNOWS_ABORTABLE: i16 = 4;
-const ADDS_PARTITIONS: i16 = 5;
+const LOADING_ERROR_SINCE: i16 = 2;
+const ABORTABLE_SINCE: i16 = 4;
+const IMPLICIT_ADD_SINCE: i16 = 5;
 const TOPIC_IDS: i16 = 6;
 /// The sequence number of every batch that a coordinator writes.
 const SEQUENCE: i32 = 0;
@@ -51,8 +51,8 @@ pub async fn handle(ctx: &Context, request: TxnOffsetCommitRequest) -> Reply<Txn
     let client = TransactionClient {
         id: request.transactional_id.as_str().into(),
         producer: ProducerIdentity { id: request.producer_id.0, epoch: request.producer_epoch },
-        adds: version >= ADDS_PARTITIONS,
-        knows_abortable: version >= KNOWS_ABORTABLE,
+        adds: version >= IMPLICIT_ADD_SINCE,
+        knows_abortable: version >= ABORTABLE_SINCE,
         retriable: ErrorCode::CoordinatorLoadInProgress,
     };
     let commit = CommitOffsets {
@@ -68,7 +68,7 @@ pub async fn handle(ctx: &Context, request: TxnOffsetCommitRequest) -> Reply<Txn
     let ctx = ctx.clone();
     Reply::Later(Box::pin(async move {
         let outcome = commit_in_transaction(&ctx, &client, commit).await.map_err(|code| match code {
-            ErrorCode::CoordinatorLoadInProgress if version < KNOWS_LOADING => ErrorCode::CoordinatorNotAvailable,
+            ErrorCode::CoordinatorLoadInProgress if version < LOADING_ERROR_SINCE => ErrorCode::CoordinatorNotAvailable,
             code => code,
         });
         response(request.topics, refused.codes(outcome))

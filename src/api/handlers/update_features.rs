@@ -15,7 +15,7 @@ use ottla_broker::admin_log::listed;
 use ottla_metadata::{FeatureUpdate, UpgradeType};
 
 /// The last version with results per feature.
-const RESULTS_MAX: i16 = 1;
+const RESULTS_VERSION_MAX: i16 = 1;
 
 /// Submits the updates to the quorum, and responds once the levels are in the image.
 pub async fn handle(ctx: &Context, request: UpdateFeaturesRequest) -> Reply<UpdateFeaturesResponse> {
@@ -31,7 +31,7 @@ pub async fn handle(ctx: &Context, request: UpdateFeaturesRequest) -> Reply<Upda
     let response = UpdateFeaturesResponse::default().with_error_message(None);
     Reply::Now(match ctx.within(request.timeout_ms, requested).await {
         Err(why) => response.with_error_code(why.code.code()).with_error_message(message(&why)),
-        Ok(()) if ctx.request.version > RESULTS_MAX => response,
+        Ok(()) if ctx.request.version > RESULTS_VERSION_MAX => response,
         Ok(()) => response.with_results(request.feature_updates.iter().map(done).collect()),
     })
 }

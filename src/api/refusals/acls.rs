@@ -3,10 +3,10 @@
 use crate::context::Services;
 use ottla_base::error::ErrorCode;
 use ottla_broker::audit_limit::AuditLimit;
-use ottla_broker::authorizer::{Question, Requester};
-use ottla_broker::diagnostics::refusals::{RefusalGrounds, RefusalKey};
+use ottla_broker::authorizer::{AuthorizationAction, Requester};
+use ottla_broker::diagnostics::refusals::{RefusalExplanation, RefusalKey};
 use ottla_broker::diagnostics::remedies::AclDenial;
-use ottla_security::acl::{CLUSTER_NAME, Operation, Requirement, ResourceType};
+use ottla_security::acl::{AclRequirement, CLUSTER_NAME, Operation, ResourceType};
 
 /// A client whose request was denied.
 pub(crate) struct DeniedClient<'a> {
@@ -29,7 +29,7 @@ pub(crate) fn denied(resource_type: ResourceType) -> ErrorCode {
 
 impl Services {
     /// Queries the authorizer for the caller of an HTTP service, and records a refusal if an explicit check is denied.
-    pub fn authorize_caller(&self, requester: &Requester, request: Question<'_>) -> bool {
+    pub fn authorize_caller(&self, requester: &Requester, request: AuthorizationAction<'_>) -> bool {
         let is_allowed = self.authorizer.get().is_none_or(|authorizer| authorizer.authorize(requester, request));
         if !is_allowed && request.is_explicit {
             let client = DeniedClient { services: self, requester, client_id: requester.request, limit: None };
@@ -42,7 +42,7 @@ impl Services {
 /// Audits the denial of a topic that the caller of an HTTP service reached through an ID, and whose name it must not
 /// learn.
 pub fn deny_hidden_topic(services: &Services, requester: &Requester, operation: Operation, name: &str) {
-    let request = Question { operation, resource_type: ResourceType::Topic, name, is_explicit: true };
+    let request = AuthorizationAction { operation, resource_type: ResourceType::Topic, name, is_explicit: true };
     if services.authorizer.get().is_some_and(|authorizer| !authorizer.authorize(requester, request)) {
         let client = DeniedClient { services, requester, client_id: requester.request, limit: None };
         client.note(operation.on(ResourceType::Topic), name, true);
@@ -51,17 +51,23 @@ pub fn deny_hidden_topic(services: &Services, requester: &Requester, operation: 
 
 impl DeniedClient<'_> {
     /// Records that `required` was denied on the resource called `name`.
-    pub(crate) fn note(&self, required: Requirement, name: &str, is_by_id: bool) {
+    pub(crate) fn note(&self, required: AclRequirement, name: &str, is_by_id: bool) {
         self.services.refusals.note(self.key(required.resource_type, name), self.limit, || {
             let (reason, remedies) = self.advise(required, name, |denial| (denial.reason(), denial.remedies()));
-            RefusalGrounds { reason, remedies, denied: Some((self.requester.clone(), required, name.into())), is_by_id }
+            RefusalExplanation {
+                reason,
+                remedies,
+                denied: Some((self.requester.clone(), required, name.into())),
+                is_by_id,
+            }
         });
     }
 
     /// Records that the client was denied a producer ID. That request names no topic, but an earlier denied request may
     /// have.
-    pub(crate) fn note_idempotent_producer(&self) {
-        const WRITE: Requirement = Operation::Write.on(ResourceType::Topic).or_on_cluster(Operation::IdempotentWrite);
+    pub(crate) fn record_idempotent_producer(&self) {
+        const WRITE: AclRequirement =
+            Operation::Write.on(ResourceType::Topic).or_on_cluster(Operation::IdempotentWrite);
         let key = self.key(ResourceType::Cluster, CLUSTER_NAME);
         let refusals = &self.services.refusals;
         refusals.note(key, self.limit, || {
@@ -73,7 +79,7 @@ impl DeniedClient<'_> {
             let Some(topic) = refusals.denied_topic(&key) else { return reason.into() };
             let remedy = self.advise(WRITE, &topic, |denial| denial.remedy("To allow producing", Operation::Write));
             let denied = Some((self.requester.clone(), WRITE, topic));
-            RefusalGrounds { reason, remedies: remedy.into_iter().collect(), denied, is_by_id: false }
+            RefusalExplanation { reason, remedies: remedy.into_iter().collect(), denied, is_by_id: false }
         });
     }
 
@@ -88,11 +94,11 @@ impl DeniedClient<'_> {
         }
     }
 
-    fn advise<T>(&self, required: Requirement, name: &str, read: impl FnOnce(AclDenial<'_>) -> T) -> T {
+    fn advise<T>(&self, required: AclRequirement, name: &str, read: impl FnOnce(AclDenial<'_>) -> T) -> T {
         let DeniedClient { services, requester, client_id, .. } = *self;
-        let Requirement { operation, resource_type, .. } = required;
+        let AclRequirement { operation, resource_type, .. } = required;
         let matching = &|operation| {
-            let request = Question { operation, resource_type, name, is_explicit: false };
+            let request = AuthorizationAction { operation, resource_type, name, is_explicit: false };
             services.authorizer.get().map(|it| it.matching_acls(requester, request)).unwrap_or_default()
         };
         let is_open = services.logins.settings.authorizer.as_ref().is_some_and(|it| it.allows_without_acl);

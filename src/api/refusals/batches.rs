@@ -9,10 +9,10 @@ use ottla_admin::refusals::RefusalRemedy;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::PartitionIndex;
 use ottla_base::phrases::{counted, grouped};
-use ottla_broker::diagnostics::refusals::RefusalGrounds;
+use ottla_broker::diagnostics::refusals::RefusalExplanation;
 use ottla_broker::diagnostics::remedies::flag;
 use ottla_metadata::Topic;
-use ottla_partitions::{AppendRefused, Partition};
+use ottla_partitions::{AppendRejected, Partition};
 use ottla_records::BatchHeader;
 use ottla_security::acl::ResourceType;
 
@@ -22,12 +22,12 @@ const PRODUCERS_SEARCHED_MAX: usize = 1000;
 impl Context {
     /// Records a refusal for a rejected batch, unless the producer only needs to find the leader or retry shortly.
     #[cold]
-    pub(crate) fn note_refused_batch(&self, topic: &Topic, sent: SentBatch, refused: &AppendRefused) {
+    pub(crate) fn record_rejected_batch(&self, topic: &Topic, sent: SentBatch, refused: &AppendRejected) {
         let Ok(partition) = self.services.partitions.of(topic, sent.partition) else { return };
-        let explain: fn(&Topic, &Partition, SentBatch, &AppendRefused) -> RefusalGrounds = match refused.code {
+        let explain: fn(&Topic, &Partition, SentBatch, &AppendRejected) -> RefusalExplanation = match refused.code {
             ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => too_large,
             ErrorCode::NotEnoughReplicas | ErrorCode::NotEnoughReplicasAfterAppend => too_few_replicas,
-            ErrorCode::OutOfOrderSequenceNumber | ErrorCode::InvalidProducerEpoch => out_of_turn,
+            ErrorCode::OutOfOrderSequenceNumber | ErrorCode::InvalidProducerEpoch => out_of_sequence,
             ErrorCode::InvalidRecord
             | ErrorCode::CorruptMessage
             | ErrorCode::InvalidTimestamp
@@ -40,20 +40,20 @@ impl Context {
             _ => return,
         };
         let resource = Some((ResourceType::Topic, &*topic.name));
-        self.note_refusal(resource, refused.code.name(), || explain(topic, &partition, sent, refused));
+        self.record_refusal(resource, refused.code.name(), || explain(topic, &partition, sent, refused));
     }
 
     /// Records that a batch was appended but then had too few replicas to be acknowledged.
-    pub(crate) fn note_unreplicated(&self, response: &TopicProduceResponse, partition: PartitionIndex) {
+    pub(crate) fn record_under_replicated(&self, response: &TopicProduceResponse, partition: PartitionIndex) {
         let image = self.services.metadata.image();
         if let Some(topic) = image.topics.by_id(response.topic_id.into()).or(image.topics.by_name(&response.name)) {
             let sent = SentBatch { partition, bytes: 0, header: None };
-            self.note_refused_batch(topic, sent, &ErrorCode::NotEnoughReplicasAfterAppend.into());
+            self.record_rejected_batch(topic, sent, &ErrorCode::NotEnoughReplicasAfterAppend.into());
         }
     }
 }
 
-fn too_large(topic: &Topic, partition: &Partition, sent: SentBatch, refused: &AppendRefused) -> RefusalGrounds {
+fn too_large(topic: &Topic, partition: &Partition, sent: SentBatch, refused: &AppendRejected) -> RefusalExplanation {
     let settings = partition.settings();
     let (setting, limit) = match refused.code {
         ErrorCode::MessageTooLarge => ("max.message.bytes", settings.max_message_bytes),
@@ -77,10 +77,10 @@ fn too_large(topic: &Topic, partition: &Partition, sent: SentBatch, refused: &Ap
         purpose: "To accept batches of this size".into(),
         commands: vec![format!("ottla configs set {topic} {setting}={enough}")],
     });
-    RefusalGrounds { remedies: remedy.into_iter().collect(), ..reason.into() }
+    RefusalExplanation { remedies: remedy.into_iter().collect(), ..reason.into() }
 }
 
-fn too_few_replicas(topic: &Topic, partition: &Partition, sent: SentBatch, _: &AppendRefused) -> RefusalGrounds {
+fn too_few_replicas(topic: &Topic, partition: &Partition, sent: SentBatch, _: &AppendRejected) -> RefusalExplanation {
     let name = format!("{}-{}", topic.name, sent.partition);
     let wanted = partition.settings().min_insync_replicas;
     let counts = topic.partition(sent.partition).map(|it| (it.isr.len(), it.replicas.len()));
@@ -94,10 +94,15 @@ fn too_few_replicas(topic: &Topic, partition: &Partition, sent: SentBatch, _: &A
         ),
     };
     let remedy = RefusalRemedy { purpose: "To see which nodes are down".into(), commands: vec!["ottla status".into()] };
-    RefusalGrounds { remedies: vec![remedy], ..reason.into() }
+    RefusalExplanation { remedies: vec![remedy], ..reason.into() }
 }
 
-fn out_of_turn(topic: &Topic, partition: &Partition, sent: SentBatch, refused: &AppendRefused) -> RefusalGrounds {
+fn out_of_sequence(
+    topic: &Topic,
+    partition: &Partition,
+    sent: SentBatch,
+    refused: &AppendRejected,
+) -> RefusalExplanation {
     let Some(BatchHeader { producer_id: id, producer_epoch: epoch, base_sequence, .. }) = sent.header else {
         return invalid(topic, partition, sent, refused);
     };
@@ -121,7 +126,7 @@ fn out_of_turn(topic: &Topic, partition: &Partition, sent: SentBatch, refused: &
     .into()
 }
 
-fn invalid(topic: &Topic, _: &Partition, sent: SentBatch, refused: &AppendRefused) -> RefusalGrounds {
+fn invalid(topic: &Topic, _: &Partition, sent: SentBatch, refused: &AppendRejected) -> RefusalExplanation {
     let of_record = refused.records.iter().find_map(|(_, message)| message.as_deref());
     let why = match refused.code {
         ErrorCode::InvalidRequiredAcks => "acks must be 0, 1 or -1",

@@ -15,20 +15,20 @@ use std::net::IpAddr;
 
 use bytes::Bytes;
 
-use self::versions::UnservedVersion;
+use self::versions::UnsupportedApiVersion;
 use crate::context::{Connection, Context, Services};
 use crate::table::{self, Api};
 use ottla_admin::refusals::RefusalRemedy;
 use ottla_base::error::ErrorCode;
-use ottla_base::phrases::{grouped, time_span};
-use ottla_broker::diagnostics::refusals::{NO_API, RefusalGrounds, RefusalKey, Refusals};
+use ottla_base::phrases::{format_duration, grouped};
+use ottla_broker::diagnostics::refusals::{NO_API, RefusalExplanation, RefusalKey, Refusals};
 use ottla_broker::diagnostics::remedies::{NAME_BYTES_MAX, clipped, flag};
 use ottla_broker::quotas::Resource;
 use ottla_security::acl::ResourceType;
 use ottla_security::listeners::EnabledMechanism;
 use ottla_security::sasl::{SaslMechanism, WRONG_CREDENTIALS, WRONG_SCRAM_CREDENTIALS};
-use ottla_wire::header::{self, RequestHead};
-use ottla_wire::reply::{Body, Response, ResponseTo};
+use ottla_wire::header::{self, WireRequestHeader};
+use ottla_wire::reply::{Body, Response, ResponseContext};
 
 impl Connection {
     /// Records a refusal for a frame that declares `size` bytes when the limit is `bytes_max`.
@@ -76,21 +76,21 @@ impl Connection {
 
 impl Services {
     /// Logs and records a refusal for a frame that closes its connection. `why` is the error message from `admit`.
-    pub(crate) fn note_unreadable(&self, connection: &Connection, frame: &Bytes, why: &str) {
+    pub(crate) fn record_malformed(&self, connection: &Connection, frame: &Bytes, why: &str) {
         let head = header::parse(frame).ok().map(|(head, _)| head);
         let api = head.as_ref().and_then(|head| table::find(head.api_key));
         let unserved = head.as_ref().zip(api);
         let unserved =
-            unserved.and_then(|(head, api)| UnservedVersion::of(api, head.version, self.serves_old_versions()));
+            unserved.and_then(|(head, api)| UnsupportedApiVersion::of(api, head.version, self.serves_old_versions()));
         let error = if unserved.is_some() { ErrorCode::UnsupportedVersion } else { ErrorCode::InvalidRequest };
         let client_id = head.as_ref().filter(|_| api.is_some()).map_or("", |head| &head.client_id);
-        let cure = unserved.and_then(UnservedVersion::cure).map_or(String::new(), |cure| format!(". {cure}"));
+        let cure = unserved.and_then(UnsupportedApiVersion::cure).map_or(String::new(), |cure| format!(". {cure}"));
         let shown = clipped(client_id, NAME_BYTES_MAX);
         let peer = connection.peer;
         tracing::info!(connection = connection.id, %peer, client_id = ?shown, "connection closed: {why}{cure}");
         let key = connection.refusal(client_id, api.map_or(NO_API, |api| api.name), error.name());
         let explain = || match unserved {
-            Some(unserved) => unserved.grounds(),
+            Some(unserved) => unserved.explanation(),
             None => format!("The broker could not parse a request and closed the connection: {why}").into(),
         };
         self.refusals.note(RefusalKey { principal: Some(&connection.principal()), ..key }, None, explain);
@@ -98,7 +98,7 @@ impl Services {
 
     /// Records a failed authentication. `user` must be an existing user, because an unknown name may be a password
     /// entered in the wrong field.
-    pub(crate) fn note_failed_login(&self, key: RefusalKey<'_>, user: Option<&str>, why: &str) {
+    pub(crate) fn record_failed_login(&self, key: RefusalKey<'_>, user: Option<&str>, why: &str) {
         let is_mismatch = [WRONG_CREDENTIALS, WRONG_SCRAM_CREDENTIALS].iter().any(|words| why.contains(words));
         let explain = || match user {
             Some(user) if is_mismatch => format!("Authentication failed for user {user}: wrong password"),
@@ -118,7 +118,7 @@ impl Services {
     pub fn note_failed_web_login(&self, host: IpAddr, offered: &[EnabledMechanism], user: Option<&str>, why: &str) {
         let error = ErrorCode::SaslAuthenticationFailed.name();
         let key = RefusalKey { principal: None, client_id: "", host, api: "HTTP", resource: None, error };
-        self.note_failed_login(key, user.filter(|user| has_user(self, offered, user)), why);
+        self.record_failed_login(key, user.filter(|user| has_user(self, offered, user)), why);
     }
 }
 
@@ -133,11 +133,11 @@ pub fn has_user(services: &Services, offered: &[EnabledMechanism], user: &str) -
 
 impl Context {
     /// Records a refusal for this request.
-    pub(crate) fn note_refusal(
+    pub(crate) fn record_refusal(
         &self,
         resource: Option<(ResourceType, &str)>,
         error: &'static str,
-        explain: impl FnOnce() -> RefusalGrounds,
+        explain: impl FnOnce() -> RefusalExplanation,
     ) {
         if !self.connection.forwarded {
             let api = table::find(self.request.api_key).map_or(NO_API, |api| api.name);
@@ -148,24 +148,24 @@ impl Context {
     }
 
     /// Records a refusal for an error in the response, if the error code alone explains it.
-    pub(crate) fn note_error(&self, code: ErrorCode) {
-        let RequestHead { api_key, version, .. } = self.request;
+    pub(crate) fn record_error(&self, code: ErrorCode) {
+        let WireRequestHeader { api_key, version, .. } = self.request;
         if code == ErrorCode::UnsupportedVersion && versions::is_for_zookeeper(api_key, version) {
-            return self.note_refusal(None, code.name(), || versions::FOR_ZOOKEEPER.to_owned().into());
+            return self.record_refusal(None, code.name(), || versions::FOR_ZOOKEEPER.to_owned().into());
         }
         if code == ErrorCode::PolicyViolation {
-            return self.note_policy_error();
+            return self.record_policy_error();
         }
         // Inter-broker requests are skipped, because an error about a producer is also returned to that producer.
         let Some(((resource_type, reason), client)) = reason_of(code).zip(self.registered()) else { return };
         let name = resource_type.and_then(|resource_type| client.only_name(resource_type));
-        self.note_refusal(resource_type.zip(name.as_deref()), code.name(), || reason.to_owned().into());
+        self.record_refusal(resource_type.zip(name.as_deref()), code.name(), || reason.to_owned().into());
     }
 
     /// Records the refusals in the controller's response to the forwarded request in `body`. To explain a denial, the
     /// same ACLs are evaluated locally.
-    pub(crate) fn note_forwarded(&self, api: &Api, body: Bytes, response: &Response) {
-        let to = ResponseTo::from(&self.request);
+    pub(crate) fn record_forwarded(&self, api: &Api, body: Bytes, response: &Response) {
+        let to = ResponseContext::from(&self.request);
         let parsed = header::parse_response(&response.without_size(), to.api_key, to.version);
         let Some(response) = parsed.ok().and_then(|(_, it)| Response::with_body(to, Body::from_parts(vec![it])).ok())
         else {
@@ -179,23 +179,25 @@ impl Context {
         }
         if codes.contains(&ErrorCode::DelegationTokenAuthorizationFailed) {
             let reason = "No ACL grants the client CreateTokens permission on the user who would own the token";
-            self.note_refusal(None, ErrorCode::DelegationTokenAuthorizationFailed.name(), || reason.to_owned().into());
+            self.record_refusal(None, ErrorCode::DelegationTokenAuthorizationFailed.name(), || {
+                reason.to_owned().into()
+            });
         }
-        codes.into_iter().for_each(|code| self.note_error(code));
+        codes.into_iter().for_each(|code| self.record_error(code));
         if let Ok(wait_ms @ 1..) = u64::try_from(response.throttle_time(to)) {
-            self.note_throttle(Resource::ControllerMutation, wait_ms);
+            self.record_throttle(Resource::ControllerMutation, wait_ms);
         }
     }
 
     /// Records that the client was throttled by a quota.
-    pub(crate) fn note_throttle(&self, resource: Resource, wait_ms: u64) {
+    pub(crate) fn record_throttle(&self, resource: Resource, wait_ms: u64) {
         self.registered().inspect(|client| client.throttled(wait_ms));
         let key = resource.key();
         let quotas = &self.services.quotas;
         let Some((account, bound)) = quotas.bound_of(resource, &self.principal.name, &self.request.client_id) else {
             return;
         };
-        self.note_refusal(None, "THROTTLED", || {
+        self.record_refusal(None, "THROTTLED", || {
             let parts = [("user", "--user", &account.user), ("client ID", "--client-id", &account.client)];
             let parts = || parts.iter().filter(|(_, _, name)| !name.is_empty());
             let whose: Vec<String> = parts().map(|(noun, _, name)| format!("{noun} {name}")).collect();
@@ -203,14 +205,14 @@ impl Context {
             let reason = format!(
                 "The {key} quota for {} is {shown} per broker. The client exceeded it and was throttled for {}",
                 if whose.is_empty() { "clients without a client ID".into() } else { whose.join(" with ") },
-                time_span(i64::try_from(wait_ms).unwrap_or(i64::MAX))
+                format_duration(i64::try_from(wait_ms).unwrap_or(i64::MAX))
             );
             let flags: Option<Vec<String>> = parts().map(|(_, option, name)| flag(option, name)).collect();
             let remedy = flags.filter(|flags| !flags.is_empty()).map(|flags| RefusalRemedy {
                 purpose: "To double the quota".into(),
                 commands: vec![format!("ottla configs set {} {key}={}", flags.join(" "), bound * 2.0)],
             });
-            RefusalGrounds { remedies: remedy.into_iter().collect(), ..reason.into() }
+            RefusalExplanation { remedies: remedy.into_iter().collect(), ..reason.into() }
         });
     }
 }

@@ -9,7 +9,7 @@ use kafka_protocol::protocol::Request;
 use crate::context::Context;
 use ottla_admin::refusals::RefusalRemedy;
 use ottla_base::error::{ApiError, ErrorCode};
-use ottla_broker::diagnostics::refusals::RefusalGrounds;
+use ottla_broker::diagnostics::refusals::RefusalExplanation;
 use ottla_metadata::active_policies;
 use ottla_security::acl::ResourceType;
 
@@ -25,24 +25,24 @@ const CHECKED_BY_CONTROLLER: [i16; 6] = [
 
 impl Context {
     /// Records a violation whose reason does not fit into the response.
-    pub(crate) fn note_policy_violation(&self, topic: &str, why: &ApiError) {
+    pub(crate) fn record_policy_violation(&self, topic: &str, why: &ApiError) {
         let resource = Some((ResourceType::Topic, topic));
-        self.note_refusal(resource, why.code.name(), || grounds(why.message.trim_end_matches('.')));
+        self.record_refusal(resource, why.code.name(), || explanation(why.message.trim_end_matches('.')));
     }
 
     /// Records a `POLICY_VIOLATION` for which only the error code is known, because the response may have been
     /// forwarded.
-    pub(crate) fn note_policy_error(&self) {
+    pub(crate) fn record_policy_error(&self) {
         const REASON: &str = "The request violates a topic policy or another restriction on topic changes. For \
                               details, see the error message returned to the client";
         if CHECKED_BY_CONTROLLER.contains(&self.request.api_key) && active_policies(&self.services.metadata).is_some() {
-            self.note_refusal(None, ErrorCode::PolicyViolation.name(), || grounds(REASON));
+            self.record_refusal(None, ErrorCode::PolicyViolation.name(), || explanation(REASON));
         }
     }
 }
 
-fn grounds(reason: &str) -> RefusalGrounds {
+fn explanation(reason: &str) -> RefusalExplanation {
     let remedy =
         RefusalRemedy { purpose: "To list the topic policies".into(), commands: vec!["ottla policies".into()] };
-    RefusalGrounds { reason: reason.to_owned(), remedies: vec![remedy], ..RefusalGrounds::default() }
+    RefusalExplanation { reason: reason.to_owned(), remedies: vec![remedy], ..RefusalExplanation::default() }
 }

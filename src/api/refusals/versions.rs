@@ -6,7 +6,7 @@ use kafka_protocol::protocol::Request;
 use crate::context::Services;
 use crate::table::{Api, OLD_VERSIONS};
 use ottla_admin::refusals::RefusalRemedy;
-use ottla_broker::diagnostics::refusals::RefusalGrounds;
+use ottla_broker::diagnostics::refusals::RefusalExplanation;
 
 /// The explanation for a version for which [`is_for_zookeeper`] returns true.
 pub(super) const FOR_ZOOKEEPER: &str = "Version 0 of this request is not supported, because it stores offsets in \
@@ -14,7 +14,7 @@ pub(super) const FOR_ZOOKEEPER: &str = "Version 0 of this request is not support
 
 /// A version of an API that the broker does not serve.
 #[derive(Clone, Copy)]
-pub(super) struct UnservedVersion {
+pub(super) struct UnsupportedApiVersion {
     api: &'static Api,
     version: i16,
     served_min: i16,
@@ -27,11 +27,15 @@ impl Services {
     }
 }
 
-impl UnservedVersion {
+impl UnsupportedApiVersion {
     /// `None` if the version is served. `old`: [`OLD_VERSIONS`] is on.
-    pub fn of(api: &'static Api, version: i16, old: bool) -> Option<UnservedVersion> {
+    pub fn of(api: &'static Api, version: i16, old: bool) -> Option<UnsupportedApiVersion> {
         let served_min = api.served_min(old);
-        (!(served_min..=*api.versions.end()).contains(&version)).then_some(UnservedVersion { api, version, served_min })
+        (!(served_min..=*api.versions.end()).contains(&version)).then_some(UnsupportedApiVersion {
+            api,
+            version,
+            served_min,
+        })
     }
 
     /// Returns a sentence that describes the remedy, without the final period.
@@ -51,8 +55,8 @@ impl UnservedVersion {
         }
     }
 
-    pub fn grounds(self) -> RefusalGrounds {
-        let UnservedVersion { api: Api { name, versions, .. }, version, served_min } = self;
+    pub fn explanation(self) -> RefusalExplanation {
+        let UnsupportedApiVersion { api: Api { name, versions, .. }, version, served_min } = self;
         let reason = format!(
             "The client sent {name} version {version}, but the broker supports versions {served_min} to {}, so it \
              closed the connection{}",
@@ -63,7 +67,7 @@ impl UnservedVersion {
             purpose: "To enable the request versions that Kafka 3.9 supports".into(),
             commands: vec![format!("ottla configs set --cluster {OLD_VERSIONS}=true")],
         });
-        RefusalGrounds { remedies: remedy.into_iter().collect(), ..reason.into() }
+        RefusalExplanation { remedies: remedy.into_iter().collect(), ..reason.into() }
     }
 
     fn is_served_by_setting(self) -> bool {

@@ -18,7 +18,7 @@ use ottla_partitions::{DeferredBatches, DeferredReads};
 use ottla_wire::reply::Body;
 
 /// A Fetch version that encodes lengths and tags the same way as ShareFetch.
-const LIKE_FETCH: i16 = 17;
+const EQUIVALENT_FETCH_VERSION: i16 = 17;
 
 /// The response for one partition.
 #[derive(Default)]
@@ -94,7 +94,7 @@ impl ShareFetchReply {
     }
 
     fn encode_with(self, deferred: DeferredReads) -> Body {
-        let mut body = BodyWriter::new(LIKE_FETCH);
+        let mut body = BodyWriter::new(EQUIVALENT_FETCH_VERSION);
         body.deferred = deferred;
         body.current.put_i32(self.throttle_time_ms);
         body.current.put_i16(self.error.code.code());
@@ -118,7 +118,7 @@ impl ShareFetchReply {
             }
             body.tags();
         }
-        body.node_list(&self.nodes);
+        body.write_nodes(&self.nodes);
         body.tags();
         body.finish()
     }

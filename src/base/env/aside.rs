@@ -14,11 +14,11 @@ use tokio::sync::Notify;
 use super::{BoxFuture, Env};
 
 /// The maximum number of concurrent polls.
-pub(super) const TURNS: u32 = 8;
+pub(super) const CONCURRENT_POLLS_MAX: u32 = 8;
 
 /// Remembers a wake-up that arrives during a poll.
 #[derive(Default)]
-struct AsideWaker(Notify);
+struct OffloadWaker(Notify);
 
 impl Env {
     /// Awaits `future`, but polls it on blocking threads (inline in simulation). Each poll costs about 30 µs more.
@@ -27,12 +27,12 @@ impl Env {
         if self.0.simulated {
             return future.await;
         }
-        let woken = Arc::new(AsideWaker::default());
+        let woken = Arc::new(OffloadWaker::default());
         loop {
             let env = self.clone();
             let waker = Waker::from(Arc::clone(&woken));
             let step = tokio::spawn(async move {
-                let _turn = env.0.aside_turns.acquire().await;
+                let _turn = env.0.offload_permits.acquire().await;
                 env.priority_blocking(move || (future.as_mut().poll(&mut Context::from_waker(&waker)), future)).await
             });
             future = match step.await.map_err(tokio::task::JoinError::try_into_panic) {
@@ -49,13 +49,13 @@ impl Env {
     /// Waits for the running polls of [`Env::aside`] and prevents new ones, because a timer panics if it is polled
     /// after its runtime has shut down.
     pub async fn end_aside(&self) {
-        if let Ok(turns) = self.0.aside_turns.acquire_many(TURNS).await {
+        if let Ok(turns) = self.0.offload_permits.acquire_many(CONCURRENT_POLLS_MAX).await {
             turns.forget();
         }
     }
 }
 
-impl Wake for AsideWaker {
+impl Wake for OffloadWaker {
     fn wake(self: Arc<Self>) {
         self.0.notify_one();
     }
@@ -94,7 +94,7 @@ mod tests {
             };
             env.spawn(async move { outer.aside(async move { middle.aside(innermost).await }).await })
         };
-        let tasks: Vec<_> = (0..4 * TURNS).map(nested).collect();
+        let tasks: Vec<_> = (0..4 * CONCURRENT_POLLS_MAX).map(nested).collect();
         for (number, task) in (0..).zip(tasks) {
             assert_eq!(task.await.unwrap(), number);
         }

@@ -28,11 +28,11 @@ use super::{Duplex, Env, KernelListener, Listener};
 use crate::system;
 
 /// How long a writer without a duplicate descriptor waits before it retries. The delay doubles each time.
-const PAUSE_MIN: Duration = Duration::from_millis(1);
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+const BACKOFF_MIN: Duration = Duration::from_millis(1);
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 /// Duplicate descriptors may use a sixteenth of the open file limit, so that slow clients leave enough for data files.
-static SECOND_DESCRIPTORS: LazyLock<Semaphore> = LazyLock::new(|| {
+static DUPLICATE_DESCRIPTORS: LazyLock<Semaphore> = LazyLock::new(|| {
     let count = system::open_files_limit().and_then(|limit| usize::try_from(limit / 16).ok());
     Semaphore::new(count.unwrap_or(usize::MAX).min(Semaphore::MAX_PERMITS))
 });
@@ -118,7 +118,7 @@ impl ClientSocket {
 
     /// Writes bytes that will be followed immediately by more, so that they need no packet of their own.
     pub async fn write_prefix(&self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
-        self.send_with(|| self.socket().send_vectored_with_flags(slices, system::MORE_FOLLOWS)).await
+        self.send_with(|| self.socket().send_vectored_with_flags(slices, system::MSG_MORE_FLAG)).await
     }
 
     /// Deregisters the last writer. Call it before another runtime writes.
@@ -156,7 +156,7 @@ impl ClientSocket {
             }
             self.0.writing.lock().get_or_insert_with(|| {
                 let polling =
-                    || SpaceWait::Polling { timer: Box::pin(tokio::time::sleep(PAUSE_MIN)), pause: PAUSE_MIN };
+                    || SpaceWait::Polling { timer: Box::pin(tokio::time::sleep(BACKOFF_MIN)), pause: BACKOFF_MIN };
                 self.register().unwrap_or_else(polling)
             });
             ready!(self.poll_space(context))?;
@@ -164,7 +164,7 @@ impl ClientSocket {
     }
 
     fn register(&self) -> Option<SpaceWait> {
-        let permit = SECOND_DESCRIPTORS.try_acquire().ok()?;
+        let permit = DUPLICATE_DESCRIPTORS.try_acquire().ok()?;
         let descriptor = self.0.reading.as_fd().try_clone_to_owned().ok()?;
         Some(SpaceWait::Registered {
             writing: pipe::Sender::from_owned_fd_unchecked(descriptor).ok()?,
@@ -180,7 +180,7 @@ impl ClientSocket {
             }),
             Some(SpaceWait::Polling { timer, pause }) => {
                 ready!(timer.as_mut().poll(context));
-                *pause = (*pause * 2).min(PAUSE_MAX);
+                *pause = (*pause * 2).min(BACKOFF_MAX);
                 timer.as_mut().reset(Instant::now() + *pause);
                 Poll::Ready(Ok(()))
             }

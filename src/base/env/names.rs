@@ -45,7 +45,7 @@ fn loopback(port: u16) -> [SocketAddr; 2] {
 pub(super) const BACKLOG: u32 = 1024;
 
 /// How many ports are tried when the port that the system chose is not free on every address.
-const PORTS_TRIED: u32 = 16;
+const BIND_ATTEMPTS_MAX: u32 = 16;
 
 /// Listens on every address of `host` that this machine has: a client of `localhost` may try `127.0.0.1` or `::1` only.
 pub(super) async fn bind_name(host: &str, port: u16) -> io::Result<Vec<TcpListener>> {
@@ -55,7 +55,7 @@ pub(super) async fn bind_name(host: &str, port: u16) -> io::Result<Vec<TcpListen
     let mut tried = 1;
     loop {
         match bind_each(&addresses).await {
-            Err(why) if port == 0 && why.kind() == io::ErrorKind::AddrInUse && tried < PORTS_TRIED => tried += 1,
+            Err(why) if port == 0 && why.kind() == io::ErrorKind::AddrInUse && tried < BIND_ATTEMPTS_MAX => tried += 1,
             outcome => return outcome,
         }
     }

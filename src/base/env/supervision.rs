@@ -1,6 +1,6 @@
 //! Supervision of the tasks and threads that a broker cannot run without, and the record of panics.
 //!
-//! Invariant: a panic in a vital task is reported by [`vital_failure`], upon which the process shuts down. Startup
+//! Invariant: a panic in a vital task is reported by [`critical_failure`], upon which the process shuts down. Startup
 //! takes milliseconds, and is the one recovery path that is always tested.
 
 use std::any::Any;
@@ -38,12 +38,16 @@ pub fn recorded_panics() -> Option<PanicRecord> {
 }
 
 /// Spawns a task whose panic shuts the broker down. The task may return.
-pub fn spawn_vital(env: &Env, name: &'static str, task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+pub fn spawn_critical(
+    env: &Env,
+    name: &'static str,
+    task: impl Future<Output = ()> + Send + 'static,
+) -> JoinHandle<()> {
     spawn_boxed(env, name, Box::pin(task))
 }
 
 fn spawn_boxed(env: &Env, name: &'static str, mut task: BoxFuture<'static, ()>) -> JoinHandle<()> {
-    let failure = env.0.vital_failure.clone();
+    let failure = env.0.critical_failure.clone();
     env.spawn(poll_fn(move |context| {
         catch_unwind(AssertUnwindSafe(|| task.as_mut().poll(context))).unwrap_or_else(|panic| {
             failure.send_modify(|first| _ = first.get_or_insert_with(|| describe(name, &*panic)));
@@ -53,14 +57,14 @@ fn spawn_boxed(env: &Env, name: &'static str, mut task: BoxFuture<'static, ()>) 
 }
 
 /// Runs the body of a thread whose panic shuts the broker down. The error describes the panic.
-pub fn run_vital(env: &Env, name: &str, body: impl FnOnce()) -> Result<(), String> {
+pub fn run_critical(env: &Env, name: &str, body: impl FnOnce()) -> Result<(), String> {
     let outcome = catch_unwind(AssertUnwindSafe(body)).map_err(|panic| describe(name, &*panic));
-    outcome.inspect_err(|why| env.0.vital_failure.send_modify(|first| _ = first.get_or_insert_with(|| why.clone())))
+    outcome.inspect_err(|why| env.0.critical_failure.send_modify(|first| _ = first.get_or_insert_with(|| why.clone())))
 }
 
 /// Waits until a vital task or thread has panicked, and returns the error message.
-pub async fn vital_failure(env: &Env) -> String {
-    let mut failure = env.0.vital_failure.subscribe();
+pub async fn critical_failure(env: &Env) -> String {
+    let mut failure = env.0.critical_failure.subscribe();
     // The sender lives in `env`, so waiting cannot fail.
     failure.wait_for(Option::is_some).await.ok().and_then(|why| why.clone()).unwrap_or_default()
 }
@@ -79,10 +83,10 @@ mod tests {
     #[tokio::test]
     async fn the_first_panic_of_a_vital_task_is_reported() {
         let env = Env::real();
-        spawn_vital(&env, "short", async {}).await.unwrap();
-        assert_eq!(vital_failure(&env).now_or_never(), None, "a task may return");
-        spawn_vital(&env, "retention", async { panic!("offset {}", 7) }).await.unwrap();
-        assert!(run_vital(&env, "writer", || panic!("later")).unwrap_err().contains("\"writer\" failed: later"));
-        assert_eq!(vital_failure(&env).await, "background task \"retention\" failed: offset 7");
+        spawn_critical(&env, "short", async {}).await.unwrap();
+        assert_eq!(critical_failure(&env).now_or_never(), None, "a task may return");
+        spawn_critical(&env, "retention", async { panic!("offset {}", 7) }).await.unwrap();
+        assert!(run_critical(&env, "writer", || panic!("later")).unwrap_err().contains("\"writer\" failed: later"));
+        assert_eq!(critical_failure(&env).await, "background task \"retention\" failed: offset 7");
     }
 }

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 
 /// A pool that principals share fairly. Cheap to clone: clones refer to the same pool.
 #[derive(Clone)]
-pub struct FairPool(Arc<Mutex<FairLedger>>);
+pub struct FairPool(Arc<Mutex<FairPoolState>>);
 
 /// A part of a pool, which is returned on drop.
 pub struct FairPermit {
@@ -21,7 +21,7 @@ pub struct FairPermit {
 }
 
 #[derive(Default)]
-struct FairLedger {
+struct FairPoolState {
     size: usize,
     used: usize,
     held: BTreeMap<Arc<str>, usize>,
@@ -32,7 +32,7 @@ struct FairLedger {
 impl FairPool {
     /// A pool of `size` units.
     pub fn new(size: usize) -> FairPool {
-        FairPool(Arc::new(Mutex::new(FairLedger { size, ..FairLedger::default() })))
+        FairPool(Arc::new(Mutex::new(FairPoolState { size, ..FairPoolState::default() })))
     }
 
     /// An empty permit, which can grow later.
@@ -78,7 +78,7 @@ impl FairPool {
     }
 
     /// Grants the waiting requests that fit, in arrival order.
-    fn serve_waiting(&self) {
+    fn grant_waiters(&self) {
         let mut ledger = self.0.lock();
         for (owner, amount, grant) in std::mem::take(&mut ledger.waiting) {
             if !grant.is_closed() && !ledger.fits(&owner, amount) {
@@ -122,7 +122,7 @@ impl FairPermit {
         }
         let (grant, granted) = oneshot::channel();
         self.pool.0.lock().waiting.push_back((Arc::clone(&self.owner), amount - self.amount, grant));
-        self.pool.serve_waiting();
+        self.pool.grant_waiters();
         let mut more = granted.await.expect("the pool serves every waiter");
         self.amount += std::mem::take(&mut more.amount);
     }
@@ -135,7 +135,7 @@ impl FairPermit {
         let before = std::mem::replace(&mut self.amount, amount);
         self.pool.0.lock().change(&self.owner, before, amount);
         if amount < before {
-            self.pool.serve_waiting();
+            self.pool.grant_waiters();
         }
     }
 }
@@ -146,7 +146,7 @@ impl Drop for FairPermit {
     }
 }
 
-impl FairLedger {
+impl FairPoolState {
     fn held_by(&self, owner: &str) -> usize {
         self.held.get(owner).copied().unwrap_or(0)
     }

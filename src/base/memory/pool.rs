@@ -86,7 +86,7 @@ impl ResponsePool {
         };
         loop {
             let (records, bytes) = read(memory.bytes().min(bytes_max)).await;
-            if memory.try_settle(bytes) {
+            if memory.try_resize_to_read(bytes) {
                 return (records, memory);
             }
             drop((records, memory));
@@ -96,7 +96,7 @@ impl ResponsePool {
 
     /// Reserves the share of a fetch with these `min_bytes` and `max_bytes`, if that is possible without waiting.
     fn try_reserve(&self, bytes_min: usize, bytes_max: usize) -> Option<Reservation> {
-        let bytes = self.0.lock().take_in_turn(ReservationSpec::of(0, bytes_min, bytes_max))?;
+        let bytes = self.0.lock().take_in_order(ReservationSpec::of(0, bytes_min, bytes_max))?;
         Some(Reservation { pool: self.clone(), bytes, is_streamed: false })
     }
 
@@ -105,7 +105,7 @@ impl ResponsePool {
         let spec = ReservationSpec::of(batch_bytes, bytes_min, bytes_max);
         let granted = {
             let mut state = self.0.lock();
-            if let Some(bytes) = state.take_in_turn(spec) {
+            if let Some(bytes) = state.take_in_order(spec) {
                 return Reservation { pool: self.clone(), bytes, is_streamed: false };
             }
             let (grant, granted) = oneshot::channel();
@@ -132,7 +132,7 @@ impl ResponsePool {
 
     /// Serves waiting fetches while memory is available. Each is handed its reservation directly, so a fetch that is
     /// polled late does not delay the others.
-    fn serve_waiting(&self) {
+    fn grant_waiters(&self) {
         loop {
             let Some((bytes, grant)) = self.0.lock().take_for_next() else { return };
             if let Err(mut unwanted) = grant.send(Reservation { pool: self.clone(), bytes, is_streamed: false }) {
@@ -151,7 +151,7 @@ impl Reservation {
 
     /// Resizes the reservation to the `bytes` actually read, which a large first batch may have increased. Returns
     /// false if they do not fit: the fetch must then drop them and wait for that amount.
-    fn try_settle(&mut self, bytes: usize) -> bool {
+    fn try_resize_to_read(&mut self, bytes: usize) -> bool {
         if bytes > self.bytes.max(SMALL_BYTES) {
             let mut state = self.pool.0.lock();
             state.large_batch_bytes = bytes.min(state.size / 8).min(SHARE_BYTES_MAX);
@@ -182,7 +182,7 @@ impl Reservation {
             !state.waiting.is_empty()
         };
         if has_waiting {
-            self.pool.serve_waiting();
+            self.pool.grant_waiters();
         }
     }
 }
@@ -224,7 +224,7 @@ impl RecordMemory {
     }
 
     /// True if the pool is overcommitted, so holders should release what they can.
-    pub fn is_short(&self) -> bool {
+    pub fn is_overcommitted(&self) -> bool {
         let state = self.0.pool.0.lock();
         state.used + state.streamed > state.size
     }
@@ -244,7 +244,7 @@ impl ReservationSpec {
 }
 
 impl PoolState {
-    fn take_in_turn(&mut self, spec: ReservationSpec) -> Option<usize> {
+    fn take_in_order(&mut self, spec: ReservationSpec) -> Option<usize> {
         if self.waiting.is_empty() || spec.most <= SMALL_BYTES { self.take(spec) } else { None }
     }
 
@@ -319,7 +319,7 @@ mod tests {
     fn after_a_large_batch_reservations_have_room_for_the_next_ones() {
         let pool = ResponsePool::new(16 * MIB);
         assert_eq!(fill(&pool).last().map(Reservation::bytes), Some(SHARE_BYTES_MIN));
-        assert!(pool.try_reserve(1, SHARE_BYTES_MIN).unwrap().try_settle(MIB));
+        assert!(pool.try_reserve(1, SHARE_BYTES_MIN).unwrap().try_resize_to_read(MIB));
         assert!(fill(&pool).iter().all(|reservation| reservation.bytes() > MIB / 10 * 9));
     }
 
@@ -327,7 +327,7 @@ mod tests {
     fn fetches_wait_in_order_even_for_a_batch_above_the_size() {
         let pool = ResponsePool::new(MIB);
         let mut held = fill(&pool);
-        assert!(!held[0].try_settle(3 * MIB));
+        assert!(!held[0].try_resize_to_read(3 * MIB));
         let mut gone = Box::pin(pool.reserve(0, 1, MIB));
         let mut large = Box::pin(pool.reserve(3 * MIB, 1, MIB));
         let mut later = Box::pin(pool.reserve(0, 1, MIB));
@@ -336,7 +336,7 @@ mod tests {
         assert!(later.as_mut().now_or_never().is_none() && pool.try_reserve(1, MIB).is_none());
         drop(held);
         let mut large = large.now_or_never().unwrap();
-        assert!(large.try_settle(3 * MIB) && later.as_mut().now_or_never().is_none());
+        assert!(large.try_resize_to_read(3 * MIB) && later.as_mut().now_or_never().is_none());
         drop(large);
         assert!(later.now_or_never().is_some());
         assert_eq!((pool.used(), pool.waiting()), (0, 0));

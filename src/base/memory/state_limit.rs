@@ -34,13 +34,13 @@ impl StateLimit {
             return;
         }
         self.used.fetch_add(after.wrapping_sub(before), Ordering::Relaxed);
-        if after < before && self.is_ample() {
+        if after < before && self.has_headroom() {
             self.allowance.forget();
         }
     }
 
     /// True while at most half of the limit is used. A request then need not find out whether it creates state.
-    pub fn is_ample(&self) -> bool {
+    pub fn has_headroom(&self) -> bool {
         self.used() <= self.limit() / 2
     }
 
@@ -59,9 +59,9 @@ mod tests {
         let state = StateLimit::default();
         state.set_limit(1000);
         state.change(0, 500);
-        assert!(state.is_ample() && state.admit("a", 300));
+        assert!(state.has_headroom() && state.admit("a", 300));
         state.change(500, 800);
-        assert!(!state.is_ample() && !state.admit("a", 1) && state.admit("b", 1));
+        assert!(!state.has_headroom() && !state.admit("a", 1) && state.admit("b", 1));
         state.change(800, 100);
         state.change(100, 800);
         assert!(state.admit("a", 1));

@@ -17,7 +17,7 @@ pub struct VolumeSpace {
 
 /// The bytes that this process has read from and written to disks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct DiskTraffic {
+pub struct DiskIoStats {
     pub read_bytes: u64,
     pub written_bytes: u64,
 }

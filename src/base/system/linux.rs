@@ -20,7 +20,7 @@ use rustix::param::page_size;
 use socket2::SockRef;
 use tokio::net::TcpStream;
 
-use super::figures::{DiskTraffic, VolumeSpace};
+use super::figures::{DiskIoStats, VolumeSpace};
 use super::port::{ReservedPort, bind_free_port};
 
 pub use memory::memory_limit;
@@ -31,7 +31,7 @@ pub(super) const DESCRIPTORS: &str = "/proc/self/fd";
 pub(super) const OPEN_FILES_MAX: u64 = u64::MAX;
 
 /// The flag that lets a socket combine a short write with the next one.
-pub(crate) const MORE_FOLLOWS: i32 = libc::MSG_MORE;
+pub(crate) const MSG_MORE_FLAG: i32 = libc::MSG_MORE;
 
 const SOCKET_PATH_BYTES_MAX: usize = 107;
 
@@ -52,7 +52,9 @@ nix::setsockopt_impl!(ReceiveLowWaterMark, libc::SOL_SOCKET, libc::SO_RCVLOWAT, 
 pub fn open_direct(options: &OpenOptions, path: &Path, block_bytes: usize) -> io::Result<Option<File>> {
     match options.clone().custom_flags(libc::O_DIRECT).open(path) {
         Err(error) if error.raw_os_error() == Some(libc::EINVAL) => Ok(None),
-        opened => Ok(Some(opened?).filter(|file| takes_blocks(direct_alignment(file), page_size(), block_bytes))),
+        opened => {
+            Ok(Some(opened?).filter(|file| supports_block_size(direct_alignment(file), page_size(), block_bytes)))
+        }
     }
 }
 
@@ -103,9 +105,9 @@ pub fn resident_bytes() -> Option<u64> {
 }
 
 /// What this process has read from and written to disks, if the kernel counts it.
-pub fn disk_traffic() -> Option<DiskTraffic> {
+pub fn disk_io_stats() -> Option<DiskIoStats> {
     let text = fs::read_to_string("/proc/self/io").ok()?;
-    Some(DiskTraffic { read_bytes: field(&text, "read_bytes:")?, written_bytes: field(&text, "write_bytes:")? })
+    Some(DiskIoStats { read_bytes: field(&text, "read_bytes:")?, written_bytes: field(&text, "write_bytes:")? })
 }
 
 /// Finds a free port and keeps a socket bound to it. No other process is given the port, connections to it are refused,
@@ -161,7 +163,7 @@ fn direct_alignment(file: &File) -> Option<usize> {
 }
 
 /// A file system that reports no alignment may need whole pages, as OpenZFS 2.3 does.
-fn takes_blocks(alignment: Option<usize>, page_bytes: usize, block_bytes: usize) -> bool {
+fn supports_block_size(alignment: Option<usize>, page_bytes: usize, block_bytes: usize) -> bool {
     (1..=block_bytes).contains(&alignment.unwrap_or(page_bytes))
 }
 
@@ -197,7 +199,11 @@ mod tests {
             (None, 4096, true),
             (None, 16_384, false),
         ] {
-            assert_eq!(takes_blocks(alignment, page_bytes, 4096), expected, "{alignment:?}, pages of {page_bytes}");
+            assert_eq!(
+                supports_block_size(alignment, page_bytes, 4096),
+                expected,
+                "{alignment:?}, pages of {page_bytes}"
+            );
         }
     }
 

@@ -13,7 +13,7 @@ use ottla_page_cache::CachedPages;
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
 
-use super::figures::{DiskTraffic, MemoryLimit, VolumeSpace};
+use super::figures::{DiskIoStats, MemoryLimit, VolumeSpace};
 use super::port::{ReservedPort, bind_free_port};
 
 /// The directory with one entry for each open file of this process.
@@ -23,7 +23,7 @@ pub(super) const DESCRIPTORS: &str = "/dev/fd";
 pub(super) const OPEN_FILES_MAX: u64 = 10_240;
 
 /// No flag: each write is sent at once.
-pub(crate) const MORE_FOLLOWS: i32 = 0;
+pub(crate) const MSG_MORE_FLAG: i32 = 0;
 
 /// The limit of macOS, which is lower than that of Linux.
 const SOCKET_PATH_BYTES_MAX: usize = 103;
@@ -76,19 +76,19 @@ pub fn resident_bytes() -> Option<u64> {
 }
 
 /// Unknown: on macOS `getrusage` counts operations, not bytes.
-pub fn disk_traffic() -> Option<DiskTraffic> {
+pub fn disk_io_stats() -> Option<DiskIoStats> {
     None
 }
 
 /// Finds a free port that this function has not returned before. Another process may take it, because on macOS a socket
 /// that held the port would also block our own listener.
 pub fn reserve_port() -> io::Result<ReservedPort> {
-    static GIVEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
+    static ALLOCATED_PORTS: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
     // While these stay bound, the system has to choose other ports.
     let mut repeated = Vec::new();
     loop {
         let (socket, port) = bind_free_port()?;
-        if GIVEN.lock().insert(port) {
+        if ALLOCATED_PORTS.lock().insert(port) {
             return Ok(ReservedPort { port, _socket: None });
         }
         repeated.push(socket);

@@ -85,7 +85,7 @@ fn requester(client: &str) -> Requester {
 fn a_client_has_the_acls_of_its_roles_and_groups() {
     let operation = Operation::Write;
     let resource_type = ResourceType::Topic;
-    let request = Question { operation, resource_type, name: "orders", is_explicit: true };
+    let request = AuthorizationAction { operation, resource_type, name: "orders", is_explicit: true };
     let super_users = ["Role:root", "Group:root"].map(String::from);
     for (acls, client, expected) in TABLE {
         let image = image(acls);

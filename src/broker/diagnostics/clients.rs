@@ -33,7 +33,7 @@ pub struct ClientRegistry {
     entries: Mutex<(u64, BTreeMap<u64, Arc<ClientEntry>>)>,
     topics: AtomicUsize,
     /// True if a topic did not fit since deleted topics were last removed.
-    lacks_room: AtomicBool,
+    is_full: AtomicBool,
     /// Open connections that have no entry.
     unlisted: AtomicUsize,
 }
@@ -110,7 +110,7 @@ impl ClientRegistry {
 
     /// If a topic did not fit, removes the topics that were deleted: a connection may outlive any number of them.
     pub fn forget_deleted_topics(&self, exists: impl Fn(TopicId) -> bool) {
-        if !self.lacks_room.swap(false, Ordering::Relaxed) {
+        if !self.is_full.swap(false, Ordering::Relaxed) {
             return;
         }
         for entry in self.entries() {
@@ -207,7 +207,7 @@ impl RegisteredClient {
                 || all.load(Ordering::Relaxed) >= ALL_TOPICS_MAX
             {
                 activity.has_more_topics = true;
-                self.registry.lacks_room.store(true, Ordering::Relaxed);
+                self.registry.is_full.store(true, Ordering::Relaxed);
                 return None;
             }
             all.fetch_add(1, Ordering::Relaxed);

@@ -1,6 +1,6 @@
 //! The lag and the rebalances of the groups that this broker coordinates.
 //!
-//! Invariants: only [`keep_lag_history`] runs in the background; all other work is done for a request. The leaders of
+//! Invariants: only [`run_lag_sampler`] runs in the background; all other work is done for a request. The leaders of
 //! the partitions are queried once for each batch of groups. One that does not respond in time leaves the lag in its
 //! partitions unknown.
 
@@ -13,7 +13,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 
-use super::lag::PacedLag;
+use super::lag::LagWithRates;
 use super::lag_history::{LagHistory, TopicLags};
 use super::rebalances::explained;
 use super::unread::UnreadLookups;
@@ -30,7 +30,7 @@ use ottla_base::ids::internal_topics::CONSUMER_OFFSETS;
 use ottla_base::ids::{BrokerId, DELAY_GROUP_PREFIX, Offset, PartitionIndex, TopicIdPartition, TopicName, WallMillis};
 use ottla_client::{Destination, KafkaClient, RetryPolicy};
 use ottla_coordinator::GroupCoordinator;
-use ottla_coordinator::group::{GroupId, GroupStanding, OffsetPace, PacedOffset, ReadGroupStandings};
+use ottla_coordinator::group::{GroupId, GroupStatusSnapshot, OffsetRate, OffsetWithRate, ReadGroupStandings};
 use ottla_metadata::{ClusterImage, Metadata};
 
 /// The timeout for each of the three steps of a query: the shards, the share coordinators and the leaders.
@@ -40,14 +40,14 @@ const SCRAPE_TIMEOUT: Duration = Duration::from_millis(250);
 /// The maximum number of positions in one request to a leader. Even with the longest topic names, it fits the size
 /// limit of admin requests.
 const POSITIONS_MAX: usize = 10_000;
-const TOPICS_NAMED_MAX: usize = 20;
+const TOPICS_LISTED_MAX: usize = 20;
 const PARTITIONS_SHOWN_MAX: usize = 20_000;
 /// The number of groups and offsets that are measured at a time, in whole shards. Each takes about 500 bytes during the
 /// measurement.
 const BATCH_ENTRIES: usize = 25_000;
-const SHARE_PACES_MAX: usize = 100_000;
+const SHARE_RATES_MAX: usize = 100_000;
 /// Long enough for a scrape every minute. After a longer gap, the rate would be overestimated too much.
-const SHARE_PACE_KEPT_MS: i64 = 90_000;
+const SHARE_RATE_RETENTION_MS: i64 = 90_000;
 
 /// Returns true for the group or topic names that a response may include.
 pub type NameFilter<'a> = &'a (dyn Fn(&str) -> bool + Send + Sync);
@@ -63,9 +63,9 @@ pub struct GroupLags {
     pub unread: UnreadLookups,
     /// Samples of the finished record counts of share groups, taken during requests and keyed by a hash of the group
     /// ID.
-    share_paces: Mutex<BTreeMap<(u64, TopicIdPartition), OffsetPace>>,
+    share_rates: Mutex<BTreeMap<(u64, TopicIdPartition), OffsetRate>>,
     history: Mutex<LagHistory>,
-    is_keeping_history: AtomicBool,
+    is_sampling_history: AtomicBool,
 }
 
 /// The lag of a group in one topic, for metrics.
@@ -81,29 +81,29 @@ pub struct GroupTopicLag {
 
 /// A group with the measurements for each partition in which it has an offset.
 struct MeasuredGroup {
-    standing: GroupStanding,
+    standing: GroupStatusSnapshot,
     partitions: Vec<MeasuredPartition>,
     /// The topics with a partition that may have records, but has no committed offset.
     uncommitted: BTreeSet<TopicName>,
 }
 
 struct MeasuredPartition {
-    at: PacedOffset,
+    at: OffsetWithRate,
     /// For a share group, the number of records that it has not finished.
-    undone: Option<i64>,
+    unfinished: Option<i64>,
     unread: Option<UnreadRecords>,
 }
 
 /// How long one request waits for other brokers. A broker that timed out is not queried for the remaining groups.
-struct LagWaits {
+struct LagQueryTimeouts {
     timeout: Duration,
-    late_leaders: BTreeSet<BrokerId>,
-    are_shares_late: bool,
+    timed_out_leaders: BTreeSet<BrokerId>,
+    shares_timed_out: bool,
 }
 
-impl LagWaits {
-    fn new(timeout: Duration) -> LagWaits {
-        LagWaits { timeout, late_leaders: BTreeSet::new(), are_shares_late: false }
+impl LagQueryTimeouts {
+    fn new(timeout: Duration) -> LagQueryTimeouts {
+        LagQueryTimeouts { timeout, timed_out_leaders: BTreeSet::new(), shares_timed_out: false }
     }
 }
 
@@ -117,9 +117,9 @@ impl GroupLags {
             share_offsets: Arc::clone(share_offsets),
             client: handles.client("ottla-lag").with_retries(RetryPolicy::NEVER),
             unread: UnreadLookups::new(&handles.env, &handles.partitions),
-            share_paces: Mutex::default(),
+            share_rates: Mutex::default(),
             history: Mutex::default(),
-            is_keeping_history: AtomicBool::new(false),
+            is_sampling_history: AtomicBool::new(false),
         }
     }
 
@@ -130,11 +130,11 @@ impl GroupLags {
         let requested = only.map_or(ReadGroupStandings::All, |topic| ReadGroupStandings::Reading(topic.into()));
         let (mut shards, is_loading) = self.ready_shards().await;
         let mut page = GroupPage { is_loading, ..GroupPage::default() };
-        let mut waits = LagWaits::new(STEP_TIMEOUT);
+        let mut waits = LagQueryTimeouts::new(STEP_TIMEOUT);
         while !shards.is_empty() {
-            let (mut standings, is_incomplete) = self.next_standings(&mut shards, &requested).await;
-            standings.retain(|standing| groups(&standing.listed.group));
-            let measured = self.measure(standings, topics, &mut waits).await;
+            let (mut group_statuses, is_incomplete) = self.next_group_statuses(&mut shards, &requested).await;
+            group_statuses.retain(|standing| groups(&standing.listed.group));
+            let measured = self.measure(group_statuses, topics, &mut waits).await;
             let now = self.env.wall_ms();
             let overviews = measured.into_iter().map(|group| group.overview(now));
             page.add(request, overviews.filter(|overview| only.is_none() || overview.topic_count > 0));
@@ -157,8 +157,8 @@ impl GroupLags {
 
     /// The diagnostics of one group, considering only the `topics`; `None` if there is no such group.
     pub async fn inspect(&self, group: &str, topics: NameFilter<'_>) -> Result<Option<GroupDetails>, ErrorCode> {
-        let standings = self.groups.send(group, ReadGroupStandings::Of(group.into())).await?;
-        let measured = self.measure(standings, topics, &mut LagWaits::new(STEP_TIMEOUT)).await.pop();
+        let group_statuses = self.groups.send(group, ReadGroupStandings::Of(group.into())).await?;
+        let measured = self.measure(group_statuses, topics, &mut LagQueryTimeouts::new(STEP_TIMEOUT)).await.pop();
         let Some(measured) = measured else { return Ok(None) };
         let now = self.env.wall_ms();
         let shown = |partition: &MeasuredPartition| GroupPartitionLag {
@@ -188,15 +188,16 @@ impl GroupLags {
         let mut shards = self.ready_shards().await.0;
         let now = self.env.wall_ms();
         let requested = self.history.lock().requested(now);
-        let mut standings = self.next_standings(&mut shards, &ReadGroupStandings::All).await.0;
-        standings.retain(|it| it.members > 0 || self.history.lock().follows(&it.listed.group, now));
+        let mut group_statuses = self.next_group_statuses(&mut shards, &ReadGroupStandings::All).await.0;
+        group_statuses.retain(|it| it.members > 0 || self.history.lock().follows(&it.listed.group, now));
         for group in requested {
-            if !shards.is_empty() && standings.iter().all(|standing| standing.listed.group != group) {
+            if !shards.is_empty() && group_statuses.iter().all(|standing| standing.listed.group != group) {
                 let found = self.groups.send(&group, ReadGroupStandings::Of(group.clone()));
-                standings.extend(self.env.timeout(STEP_TIMEOUT, found).await.and_then(Result::ok).unwrap_or_default());
+                group_statuses
+                    .extend(self.env.timeout(STEP_TIMEOUT, found).await.and_then(Result::ok).unwrap_or_default());
             }
         }
-        let measured = self.measure(standings, &|_| true, &mut LagWaits::new(STEP_TIMEOUT)).await;
+        let measured = self.measure(group_statuses, &|_| true, &mut LagQueryTimeouts::new(STEP_TIMEOUT)).await;
         let sample = |group: MeasuredGroup| {
             let lags: TopicLags = group.by_topic(now).map(|(topic, lag)| (topic, lag.offsets)).collect();
             (group.standing.listed.group, group.standing.members, lags)
@@ -208,47 +209,47 @@ impl GroupLags {
     async fn ready_shards(&self) -> (Vec<PartitionIndex>, bool) {
         let count = self.metadata.image().topics.by_name(CONSUMER_OFFSETS).map_or(0, |topic| topic.partitions.len());
         let probe = ReadGroupStandings::Of("".into());
-        let responses = join_all((0..).take(count).map(|shard| self.standings(shard, &probe))).await;
+        let responses = join_all((0..).take(count).map(|shard| self.group_statuses(shard, &probe))).await;
         let is_loading = responses.iter().any(|it| it.as_ref().is_err_and(|code| *code != ErrorCode::NotCoordinator));
         ((0..).zip(responses).filter_map(|(shard, response)| response.ok().map(|_| shard)).collect(), is_loading)
     }
 
     /// Takes shards until their groups fill a batch. Returns the groups, and whether those of a shard are missing.
-    async fn next_standings(
+    async fn next_group_statuses(
         &self,
         shards: &mut Vec<PartitionIndex>,
         requested: &ReadGroupStandings,
-    ) -> (Vec<GroupStanding>, bool) {
-        let mut standings = Vec::new();
+    ) -> (Vec<GroupStatusSnapshot>, bool) {
+        let mut group_statuses = Vec::new();
         let mut entries = 0;
         let mut is_incomplete = false;
         while entries < BATCH_ENTRIES
             && let Some(shard) = shards.pop()
         {
-            let found = self.standings(shard, requested).await;
+            let found = self.group_statuses(shard, requested).await;
             is_incomplete |= found.is_err();
             entries += found.iter().flatten().map(|it| 1 + it.offsets.len() + it.shared.len()).sum::<usize>();
-            standings.extend(found.unwrap_or_default());
+            group_statuses.extend(found.unwrap_or_default());
         }
-        (standings, is_incomplete)
+        (group_statuses, is_incomplete)
     }
 
-    async fn standings(
+    async fn group_statuses(
         &self,
         shard: PartitionIndex,
         requested: &ReadGroupStandings,
-    ) -> Result<Vec<GroupStanding>, ErrorCode> {
+    ) -> Result<Vec<GroupStatusSnapshot>, ErrorCode> {
         let response = self.env.timeout(STEP_TIMEOUT, self.groups.send_to_partition(shard, requested.clone())).await;
         response.unwrap_or(Err(ErrorCode::CoordinatorLoadInProgress))
     }
 
     async fn measure(
         &self,
-        all: Vec<GroupStanding>,
+        all: Vec<GroupStatusSnapshot>,
         topics: NameFilter<'_>,
-        waits: &mut LagWaits,
+        waits: &mut LagQueryTimeouts,
     ) -> Vec<MeasuredGroup> {
-        let visible = |mut standing: GroupStanding| {
+        let visible = |mut standing: GroupStatusSnapshot| {
             standing.subscribed.retain(|topic| topics(topic));
             standing.shared.retain(|shared| topics(&shared.topic));
             let offsets = std::mem::take(&mut standing.offsets);
@@ -257,17 +258,17 @@ impl GroupLags {
             // These groups only store the progress of a delay topic or of `ottla redrive`, so they cannot stall.
             let is_stored_progress = |prefix: &&str| standing.listed.group.starts_with(*prefix);
             let has_trend = standing.members > 0 || ![DELAY_GROUP_PREFIX, "redrive-"].iter().any(is_stored_progress);
-            let paced = shown.flatten().map(|at| PacedOffset { pace: at.pace.filter(|_| has_trend), ..at.clone() });
-            partitions.extend(paced.map(|at| MeasuredPartition { at, undone: None, unread: None }));
+            let paced = shown.flatten().map(|at| OffsetWithRate { pace: at.pace.filter(|_| has_trend), ..at.clone() });
+            partitions.extend(paced.map(|at| MeasuredPartition { at, unfinished: None, unread: None }));
             MeasuredGroup { standing, partitions, uncommitted: BTreeSet::new() }
         };
         let mut groups: Vec<MeasuredGroup> = all.into_iter().map(visible).collect();
         let now = self.env.wall_ms();
-        self.share_paces.lock().retain(|_, pace| (0..SHARE_PACE_KEPT_MS).contains(&(now - pace.sampled_ms())));
+        self.share_rates.lock().retain(|_, pace| (0..SHARE_RATE_RETENTION_MS).contains(&(now - pace.sampled_ms())));
         let shares = groups.iter_mut().filter(|group| !group.standing.shared.is_empty());
-        if !waits.are_shares_late {
+        if !waits.shares_timed_out {
             let shares: Vec<_> = shares.map(|group| self.add_share_offsets(group)).collect();
-            waits.are_shares_late = self.env.timeout(waits.timeout, join_all(shares)).await.is_none();
+            waits.shares_timed_out = self.env.timeout(waits.timeout, join_all(shares)).await.is_none();
         }
 
         let image = self.metadata.image();
@@ -285,7 +286,12 @@ impl GroupLags {
         groups
     }
 
-    async fn query_leaders(&self, image: &ClusterImage, partitions: Vec<&mut MeasuredPartition>, waits: &mut LagWaits) {
+    async fn query_leaders(
+        &self,
+        image: &ClusterImage,
+        partitions: Vec<&mut MeasuredPartition>,
+        waits: &mut LagQueryTimeouts,
+    ) {
         let mut by_leader: BTreeMap<BrokerId, Vec<&mut MeasuredPartition>> = BTreeMap::new();
         for partition in partitions {
             let id = partition.at.id;
@@ -294,39 +300,39 @@ impl GroupLags {
                 by_leader.entry(leader).or_default().push(partition);
             }
         }
-        by_leader.retain(|leader, _| !waits.late_leaders.contains(leader));
+        by_leader.retain(|leader, _| !waits.timed_out_leaders.contains(leader));
         let leaders: Vec<BrokerId> = by_leader.keys().copied().collect();
         let mut requested = Vec::new();
         for (leader, led) in by_leader {
             requested.push(self.env.timeout(waits.timeout, self.query_leader(leader, led)));
         }
         let outcomes = leaders.into_iter().zip(join_all(requested).await);
-        waits.late_leaders.extend(outcomes.filter(|(_, outcome)| outcome.is_none()).map(|(leader, _)| leader));
+        waits.timed_out_leaders.extend(outcomes.filter(|(_, outcome)| outcome.is_none()).map(|(leader, _)| leader));
     }
 
     /// A share group's offsets are kept by the share coordinators.
     async fn add_share_offsets(&self, group: &mut MeasuredGroup) {
-        let GroupStanding { listed, shared, .. } = &group.standing;
+        let GroupStatusSnapshot { listed, shared, .. } = &group.standing;
         let ids: Vec<TopicIdPartition> = shared.iter().map(|shared| shared.id).collect();
         let progress = self.share_offsets.progress_with_counts(&listed.group, &ids).await;
         let mut hasher = DefaultHasher::new();
-        let mut paces = self.share_paces.lock();
+        let mut paces = self.share_rates.lock();
         let now = self.env.wall_ms();
         listed.group.hash(&mut hasher);
         for (shared, (progress, finished)) in shared.iter().zip(progress).filter(|(_, (it, _))| it.start >= 0) {
             // One long job holds back the start offset, while the group keeps finishing others.
             let finished = progress.start.saturating_add(finished);
             let key = (hasher.finish(), shared.id);
-            let mut pace = paces.get(&key).copied().unwrap_or(OffsetPace::new(now, finished));
+            let mut pace = paces.get(&key).copied().unwrap_or(OffsetRate::new(now, finished));
             pace.note(now, finished);
-            if paces.len() < SHARE_PACES_MAX {
+            if paces.len() < SHARE_RATES_MAX {
                 paces.insert(key, pace);
             }
             let topic = shared.topic.clone();
             let offset = progress.start;
-            let at = PacedOffset { topic, id: shared.id, offset, pace: Some(pace) };
-            let undone = Some(progress.lag).filter(|lag| *lag >= 0);
-            group.partitions.push(MeasuredPartition { at, undone, unread: None });
+            let at = OffsetWithRate { topic, id: shared.id, offset, pace: Some(pace) };
+            let unfinished = Some(progress.lag).filter(|lag| *lag >= 0);
+            group.partitions.push(MeasuredPartition { at, unfinished, unread: None });
         }
         group.partitions.sort_by(|one, other| one.at.topic.cmp(&other.at.topic));
     }
@@ -355,11 +361,11 @@ impl GroupLags {
 /// The lag of each of this broker's groups in each topic, within the time limits of a metrics scrape.
 pub async fn topic_lags(lags: &GroupLags) -> Vec<GroupTopicLag> {
     let mut shards = lags.ready_shards().await.0;
-    let mut waits = LagWaits::new(SCRAPE_TIMEOUT);
+    let mut waits = LagQueryTimeouts::new(SCRAPE_TIMEOUT);
     let mut found = Vec::new();
     while !shards.is_empty() {
-        let standings = lags.next_standings(&mut shards, &ReadGroupStandings::All).await.0;
-        let measured = lags.measure(standings, &|_| true, &mut waits).await;
+        let group_statuses = lags.next_group_statuses(&mut shards, &ReadGroupStandings::All).await.0;
+        let measured = lags.measure(group_statuses, &|_| true, &mut waits).await;
         let now = lags.env.wall_ms();
         for group in &measured {
             found.extend(group.by_topic(now).map(|(topic, lag)| GroupTopicLag {
@@ -375,8 +381,8 @@ pub async fn topic_lags(lags: &GroupLags) -> Vec<GroupTopicLag> {
 }
 
 /// Samples the lag of this broker's groups forever. Returns immediately if another call is already doing so.
-pub async fn keep_lag_history(lags: &GroupLags) {
-    if lags.is_keeping_history.swap(true, Ordering::Relaxed) {
+pub async fn run_lag_sampler(lags: &GroupLags) {
+    if lags.is_sampling_history.swap(true, Ordering::Relaxed) {
         return;
     }
     loop {
@@ -399,7 +405,7 @@ impl MeasuredGroup {
         &'a self,
         image: &'a ClusterImage,
     ) -> impl Iterator<Item = (&'a TopicName, TopicIdPartition)> {
-        let GroupStanding { members, subscribed, shared, .. } = &self.standing;
+        let GroupStatusSnapshot { members, subscribed, shared, .. } = &self.standing;
         let is_committing = shared.is_empty() && !self.partitions.is_empty();
         let committed = self.partitions.chunk_by(|one, next| one.at.topic == next.at.topic).map(|it| &it[0].at.topic);
         let names = subscribed.iter().chain(committed.filter(|_| *members == 0)).filter(move |_| is_committing);
@@ -432,7 +438,7 @@ impl MeasuredGroup {
     }
 
     fn overview(&self, now: WallMillis) -> GroupOverview {
-        let GroupStanding { listed, members, subscribed, shared, rebalanced_ms, .. } = &self.standing;
+        let GroupStatusSnapshot { listed, members, subscribed, shared, rebalanced_ms, .. } = &self.standing;
         let with_offsets = self.partitions.iter().map(|partition| &partition.at.topic);
         let topics: BTreeSet<&TopicName> =
             subscribed.iter().chain(with_offsets).chain(shared.iter().map(|shared| &shared.topic)).collect();
@@ -442,7 +448,7 @@ impl MeasuredGroup {
             protocol_type: listed.protocol_type.to_string(),
             state: listed.state.name().into(),
             members: *members,
-            topics: topics.iter().take(TOPICS_NAMED_MAX).map(ToString::to_string).collect(),
+            topics: topics.iter().take(TOPICS_LISTED_MAX).map(ToString::to_string).collect(),
             topic_count: topics.len(),
             lag: summed(&self.partitions, !self.uncommitted.is_empty(), now),
             recent_rebalances: rebalanced_ms.iter().filter(|at_ms| now - **at_ms < RECENT_REBALANCES_MS).count(),
@@ -452,19 +458,21 @@ impl MeasuredGroup {
 }
 
 fn summed(partitions: &[MeasuredPartition], is_partial: bool, now: WallMillis) -> GroupLag {
-    let sum = PacedLag::sum(&Vec::from_iter(partitions.iter().map(|partition| partition.lag(now))));
-    if is_partial { PacedLag::lower_bound(sum) } else { sum }
+    let sum = LagWithRates::sum(&Vec::from_iter(partitions.iter().map(|partition| partition.lag(now))));
+    if is_partial { LagWithRates::lower_bound(sum) } else { sum }
 }
 
 impl MeasuredPartition {
     /// A position beyond the log, for which the leader reports the log's bounds without reading it.
     fn probe(topic: &TopicName, id: TopicIdPartition) -> MeasuredPartition {
-        let at = PacedOffset { topic: topic.clone(), id, offset: Offset::MAX, pace: None };
-        MeasuredPartition { at, undone: None, unread: None }
+        let at = OffsetWithRate { topic: topic.clone(), id, offset: Offset::MAX, pace: None };
+        MeasuredPartition { at, unfinished: None, unread: None }
     }
 
-    fn lag(&self, now: WallMillis) -> PacedLag {
+    fn lag(&self, now: WallMillis) -> LagWithRates {
         let read = self.at.pace.and_then(|pace| pace.per_second(now));
-        self.unread.map_or_else(PacedLag::default, |unread| PacedLag::new(self.at.offset, read, self.undone, &unread))
+        self.unread.map_or_else(LagWithRates::default, |unread| {
+            LagWithRates::new(self.at.offset, read, self.unfinished, &unread)
+        })
     }
 }

@@ -4,31 +4,36 @@
 
 use ottla_admin::groups::{GroupLag, LagTrend, UnreadRecords};
 use ottla_base::ids::Offset;
-use ottla_coordinator::group::OffsetPace;
+use ottla_coordinator::group::OffsetRate;
 
 /// Rates that differ by less than this fraction of the faster one are considered equal.
-const STEADY_SHARE: f64 = 0.1;
+const STEADY_TOLERANCE: f64 = 0.1;
 /// A lag below this is normal fluctuation between two commits.
-const USUAL_LAG_MS: i64 = 15_000;
+const NORMAL_LAG_MS: i64 = 15_000;
 
 /// The lag in one or more partitions, with the rates from which its trend is derived.
 #[derive(Clone, Copy, Default, Debug)]
-pub(super) struct PacedLag {
+pub(super) struct LagWithRates {
     pub(super) lag: GroupLag,
     /// The offsets read and written per second, where there is a lag.
-    paces: Option<(f64, f64)>,
+    rates: Option<(f64, f64)>,
 }
 
-impl PacedLag {
-    /// The lag in a partition. `undone` is the number of unfinished records of a share group, which finishes records
-    /// out of order.
-    pub(super) fn new(offset: Offset, read: Option<f64>, undone: Option<i64>, unread: &UnreadRecords) -> PacedLag {
+impl LagWithRates {
+    /// The lag in a partition. `unfinished` is the number of unfinished records of a share group, which finishes
+    /// records out of order.
+    pub(super) fn new(
+        offset: Offset,
+        read: Option<f64>,
+        unfinished: Option<i64>,
+        unread: &UnreadRecords,
+    ) -> LagWithRates {
         let lost = unread.start.saturating_sub(offset).max(0);
         let behind = unread.end.saturating_sub(offset.max(unread.start)).max(0);
-        let behind = undone.map_or(behind, |undone| undone.min(behind));
+        let behind = unfinished.map_or(behind, |unfinished| unfinished.min(behind));
         if behind == 0 || unread.is_empty {
             let lag = GroupLag { offsets: Some(0), time_ms: Some(0), lost, ..GroupLag::default() };
-            return PacedLag { lag, paces: Some((0.0, 0.0)) }.with_trend();
+            return LagWithRates { lag, rates: Some((0.0, 0.0)) }.with_trend();
         }
         let deletion_ms = unread.too_old_in_ms.into_iter().chain(unread.too_much_in_ms).min();
         let lag = GroupLag {
@@ -40,12 +45,12 @@ impl PacedLag {
             lost,
             ..GroupLag::default()
         };
-        PacedLag { lag, paces: read.zip(unread.written_per_second) }.with_trend()
+        LagWithRates { lag, rates: read.zip(unread.written_per_second) }.with_trend()
     }
 
     /// The total lag in these partitions; unknown if there are none.
-    pub(super) fn sum(parts: &[PacedLag]) -> GroupLag {
-        let Some(sum) = parts.iter().copied().reduce(PacedLag::plus) else { return GroupLag::default() };
+    pub(super) fn sum(parts: &[LagWithRates]) -> GroupLag {
+        let Some(sum) = parts.iter().copied().reduce(LagWithRates::plus) else { return GroupLag::default() };
         let has = |trend| parts.iter().any(|part| part.lag.trend == trend);
         if has(LagTrend::Stalled) {
             return GroupLag { trend: LagTrend::Stalled, catch_up_ms: None, ..sum.lag };
@@ -53,7 +58,7 @@ impl PacedLag {
         // The sum may shrink while one partition never catches up.
         let mut lag = sum.with_trend().lag;
         // Many partitions that keep up would hide one that is far behind and growing.
-        let is_far_behind = |part: &PacedLag| part.lag.time_ms >= Some(OffsetPace::WINDOW_MS);
+        let is_far_behind = |part: &LagWithRates| part.lag.time_ms >= Some(OffsetRate::WINDOW_MS);
         let has_runaway = parts.iter().any(|part| part.lag.trend == LagTrend::Growing && is_far_behind(part));
         if lag.trend == LagTrend::Steady && has_runaway {
             lag.trend = LagTrend::Growing;
@@ -74,7 +79,7 @@ impl PacedLag {
         }
     }
 
-    fn plus(self, other: PacedLag) -> PacedLag {
+    fn plus(self, other: LagWithRates) -> LagWithRates {
         let a = self.lag;
         let b = other.lag;
         let sooner = if b.deletion_ms.is_some_and(|ms| a.deletion_ms.is_none_or(|other| ms < other)) { b } else { a };
@@ -84,21 +89,21 @@ impl PacedLag {
             lost: a.lost.saturating_add(b.lost),
             ..sooner
         };
-        PacedLag { lag, paces: self.paces.zip(other.paces).map(|(a, b)| (a.0 + b.0, a.1 + b.1)) }
+        LagWithRates { lag, rates: self.rates.zip(other.rates).map(|(a, b)| (a.0 + b.0, a.1 + b.1)) }
     }
 
-    fn with_trend(mut self) -> PacedLag {
-        let has_waited = self.lag.time_ms.is_some_and(|age_ms| age_ms >= OffsetPace::WINDOW_MS);
-        let is_usual = self.lag.time_ms.is_some_and(|age_ms| (1..USUAL_LAG_MS).contains(&age_ms));
-        (self.lag.trend, self.lag.catch_up_ms) = match (self.lag.offsets, self.paces) {
+    fn with_trend(mut self) -> LagWithRates {
+        let has_waited = self.lag.time_ms.is_some_and(|age_ms| age_ms >= OffsetRate::WINDOW_MS);
+        let is_usual = self.lag.time_ms.is_some_and(|age_ms| (1..NORMAL_LAG_MS).contains(&age_ms));
+        (self.lag.trend, self.lag.catch_up_ms) = match (self.lag.offsets, self.rates) {
             (Some(0), _) => (LagTrend::CaughtUp, None),
             (None, _) | (_, None) => (LagTrend::Unknown, None),
             (_, Some((read, _))) if read <= 0.0 && has_waited => (LagTrend::Stalled, None),
             (_, Some((read, written))) if read + written <= 0.0 => (LagTrend::Unknown, None),
-            (Some(offsets), Some((read, written))) if read - written > STEADY_SHARE * read => {
+            (Some(offsets), Some((read, written))) if read - written > STEADY_TOLERANCE * read => {
                 (LagTrend::Shrinking, Some((offsets as f64 * 1000.0 / (read - written)) as i64))
             }
-            (_, Some((read, written))) if written - read > STEADY_SHARE * written && !is_usual => {
+            (_, Some((read, written))) if written - read > STEADY_TOLERANCE * written && !is_usual => {
                 (LagTrend::Growing, None)
             }
             _ => (LagTrend::Steady, None),
@@ -121,7 +126,7 @@ mod tests {
     #[test]
     fn the_trend_compares_reading_with_writing() {
         let trend = |read, age_ms, written| {
-            let lag = PacedLag::new(400, read, None, &unread(age_ms, written)).lag;
+            let lag = LagWithRates::new(400, read, None, &unread(age_ms, written)).lag;
             (lag.trend, lag.catch_up_ms)
         };
         assert_eq!(trend(Some(30.0), 5000, 10.0), (LagTrend::Shrinking, Some(30_000)));
@@ -136,8 +141,8 @@ mod tests {
 
     #[test]
     fn only_offsets_that_can_be_read_are_lag() {
-        let lag = |offset, undone, unread: UnreadRecords| {
-            let lag = PacedLag::new(offset, None, undone, &unread).lag;
+        let lag = |offset, unfinished, unread: UnreadRecords| {
+            let lag = LagWithRates::new(offset, None, unfinished, &unread).lag;
             (lag.offsets, lag.time_ms, lag.lost)
         };
         let unseen = UnreadRecords { has_record: false, age_ms: None, ..unread(0, 0.0) };
@@ -150,23 +155,23 @@ mod tests {
 
     #[test]
     fn a_partial_sum_promises_nothing() {
-        let part = |offset, read| PacedLag::new(offset, Some(read), None, &unread(90_000, 10.0));
-        let bound = |part| PacedLag::lower_bound(PacedLag::sum(&[part]));
+        let part = |offset, read| LagWithRates::new(offset, Some(read), None, &unread(90_000, 10.0));
+        let bound = |part| LagWithRates::lower_bound(LagWithRates::sum(&[part]));
         assert_eq!(bound(part(1000, 0.0)), GroupLag::default());
         let shrinking = bound(part(400, 30.0));
         let growing = bound(part(400, 5.0));
         assert_eq!((shrinking.offsets, shrinking.trend, shrinking.catch_up_ms), (Some(600), LagTrend::Unknown, None));
         assert_eq!(growing.trend, LagTrend::Growing);
-        let mixed = PacedLag::sum(&[part(400, 90.0), part(400, 5.0)]);
+        let mixed = LagWithRates::sum(&[part(400, 90.0), part(400, 5.0)]);
         assert_eq!((mixed.trend, mixed.catch_up_ms), (LagTrend::Shrinking, None));
     }
 
     #[test]
     fn partitions_that_keep_up_do_not_hide_one_that_falls_behind() {
         let trend = |age_ms| {
-            let mut parts = vec![PacedLag::new(900, Some(1000.0), None, &unread(100, 1000.0)); 30];
-            parts.push(PacedLag::new(400, Some(1000.0), None, &unread(age_ms, 1500.0)));
-            PacedLag::sum(&parts).trend
+            let mut parts = vec![LagWithRates::new(900, Some(1000.0), None, &unread(100, 1000.0)); 30];
+            parts.push(LagWithRates::new(400, Some(1000.0), None, &unread(age_ms, 1500.0)));
+            LagWithRates::sum(&parts).trend
         };
         assert_eq!([trend(20_000), trend(90_000)], [LagTrend::Steady, LagTrend::Growing]);
     }
@@ -175,8 +180,8 @@ mod tests {
     fn a_sum_has_the_oldest_record_and_the_first_deletion() {
         let by_time = UnreadRecords { too_old_in_ms: Some(9000), too_much_in_ms: Some(9500), ..unread(90_000, 0.0) };
         let by_size = UnreadRecords { too_old_in_ms: Some(9999), too_much_in_ms: Some(800), ..unread(5000, 10.0) };
-        let stalled = PacedLag::new(90, Some(0.0), None, &by_time);
-        let fast = PacedLag::new(900, Some(50.0), None, &by_size);
+        let stalled = LagWithRates::new(90, Some(0.0), None, &by_time);
+        let fast = LagWithRates::new(900, Some(50.0), None, &by_size);
         let expected = GroupLag {
             offsets: Some(1000),
             time_ms: Some(90_000),
@@ -186,10 +191,10 @@ mod tests {
             deletion_by_size: true,
             lost: 10,
         };
-        assert_eq!(PacedLag::sum(&[stalled, fast]), expected);
-        assert_eq!(PacedLag::sum(&[fast, fast]).catch_up_ms, Some(2500));
+        assert_eq!(LagWithRates::sum(&[stalled, fast]), expected);
+        assert_eq!(LagWithRates::sum(&[fast, fast]).catch_up_ms, Some(2500));
         assert!(!stalled.lag.deletion_by_size);
-        assert_eq!(PacedLag::sum(&[fast, PacedLag::default()]).offsets, None, "a leader did not answer");
-        assert_eq!(PacedLag::sum(&[]), GroupLag::default());
+        assert_eq!(LagWithRates::sum(&[fast, LagWithRates::default()]).offsets, None, "a leader did not answer");
+        assert_eq!(LagWithRates::sum(&[]), GroupLag::default());
     }
 }

@@ -10,8 +10,8 @@ use ottla_admin::groups::LAG_HISTORY_STEP_MS;
 use ottla_base::ids::{TopicName, WallMillis};
 use ottla_coordinator::group::GroupId;
 
-const KEPT_MS: i64 = 3_600_000;
-const SAMPLES_MAX: usize = (KEPT_MS / LAG_HISTORY_STEP_MS) as usize;
+const RETENTION_MS: i64 = 3_600_000;
+const SAMPLES_MAX: usize = (RETENTION_MS / LAG_HISTORY_STEP_MS) as usize;
 /// A full series takes about 7 KiB.
 const SERIES_MAX: usize = 1000;
 const REQUESTED_MAX: usize = 50;
@@ -59,13 +59,13 @@ impl LagHistory {
 
     /// The groups whose history was requested in the last hour.
     pub(super) fn requested(&mut self, now: WallMillis) -> Vec<GroupId> {
-        self.requested.retain(|_, at_ms| (0..KEPT_MS).contains(&(now - *at_ms)));
+        self.requested.retain(|_, at_ms| (0..RETENTION_MS).contains(&(now - *at_ms)));
         self.requested.keys().cloned().collect()
     }
 
     /// True if the group was requested or had members in the last hour. Abandoned groups cause no reads.
     pub(super) fn follows(&self, group: &str, now: WallMillis) -> bool {
-        self.requested.contains_key(group) || self.groups.get(group).is_some_and(|it| now - it.active_ms < KEPT_MS)
+        self.requested.contains_key(group) || self.groups.get(group).is_some_and(|it| now - it.active_ms < RETENTION_MS)
     }
 
     /// Adds one sample for each of these groups, which are given with their member counts. Other groups keep their
@@ -84,7 +84,7 @@ impl LagHistory {
                 group.active_ms = now;
             }
             // A clock that was set back leaves samples from the future.
-            group.samples.retain(|(at_ms, _)| (1..KEPT_MS).contains(&(now - at_ms)));
+            group.samples.retain(|(at_ms, _)| (1..RETENTION_MS).contains(&(now - at_ms)));
             if group.samples.len() >= SAMPLES_MAX {
                 group.samples.pop_front();
             }
@@ -92,7 +92,7 @@ impl LagHistory {
             self.groups.insert(id, group);
         }
         for (id, mut group) in earlier {
-            group.samples.retain(|(at_ms, _)| (0..KEPT_MS).contains(&(now - at_ms)));
+            group.samples.retain(|(at_ms, _)| (0..RETENTION_MS).contains(&(now - at_ms)));
             let Some((_, lags)) = group.samples.back().filter(|(_, lags)| series + lags.len() <= SERIES_MAX) else {
                 continue;
             };
@@ -124,13 +124,13 @@ mod tests {
     #[test]
     fn a_group_is_followed_for_an_hour_after_its_last_member_left() {
         let mut history = LagHistory::default();
-        let start = 10 * KEPT_MS;
+        let start = 10 * RETENTION_MS;
         for step in 0..500 {
             history
                 .add(start + step * LAG_HISTORY_STEP_MS, vec![sample("g", usize::from(step == 0), &[("a", Some(1))])]);
         }
         assert_eq!(history.of("g", &|_| true).len(), SAMPLES_MAX);
-        assert_eq!([KEPT_MS - 1, KEPT_MS].map(|later| history.follows("g", start + later)), [true, false]);
+        assert_eq!([RETENTION_MS - 1, RETENTION_MS].map(|later| history.follows("g", start + later)), [true, false]);
     }
 
     #[test]

@@ -18,16 +18,16 @@ use super::remedies::{NAME_BYTES_MAX, clipped};
 use crate::audit_limit::AuditLimit;
 use crate::authorizer::Requester;
 use crate::principal::Principal;
-use ottla_admin::refusals::{RefusalRemedy, RefusedRequest};
+use ottla_admin::refusals::{RefusalRemedy, RejectedRequest};
 use ottla_base::env::Env;
 use ottla_base::ids::WallMillis;
-use ottla_security::acl::{Requirement, ResourceType};
+use ottla_security::acl::{AclRequirement, ResourceType};
 
 const ROWS_MAX: usize = 1000;
 /// The rows that are kept when the table is full. The freed space amortizes the cost of choosing them.
-const ROWS_KEPT: usize = 875;
+const ROWS_RETAINED: usize = 875;
 const REASON_BYTES_MAX: usize = 1000;
-const EXPLANATION_LIFE_MS: i64 = 100;
+const EXPLANATION_TTL_MS: i64 = 100;
 
 /// The placeholder API name for rejections that happen before any request.
 pub const NO_API: &str = "Connection";
@@ -53,43 +53,43 @@ pub struct RefusalKey<'a> {
 
 /// Why a request was rejected, and how to fix that.
 #[derive(Default)]
-pub struct RefusalGrounds {
+pub struct RefusalExplanation {
     /// Without a final full stop.
     pub reason: String,
     pub remedies: Vec<RefusalRemedy>,
     /// What the authorizer denied, and on which resource name, so that the check can be repeated.
-    pub denied: Option<(Requester, Requirement, String)>,
+    pub denied: Option<(Requester, AclRequirement, String)>,
     /// True if the client specified the topic by ID, and so may not know its name.
     pub is_by_id: bool,
 }
 
 /// One row.
 #[derive(Clone)]
-pub struct KeptRefusal {
-    pub refused: RefusedRequest,
-    pub denied: Option<(Requester, Requirement, String)>,
+pub struct RefusalEntry {
+    pub refused: RejectedRequest,
+    pub denied: Option<(Requester, AclRequirement, String)>,
     pub is_by_id: bool,
     explained_ms: WallMillis,
 }
 
 #[derive(Default)]
 struct RefusalTable {
-    rows: BTreeMap<RefusalPlace, KeptRefusal>,
+    rows: BTreeMap<HashedRefusalKey, RefusalEntry>,
     left_out: u64,
 }
 
 /// A key with its strings hashed, so that a row can be found without allocating.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct RefusalPlace {
+struct HashedRefusalKey {
     principal: u64,
     host: IpAddr,
     client_id: u64,
     rest: u64,
 }
 
-impl From<String> for RefusalGrounds {
-    fn from(reason: String) -> RefusalGrounds {
-        RefusalGrounds { reason, ..RefusalGrounds::default() }
+impl From<String> for RefusalExplanation {
+    fn from(reason: String) -> RefusalExplanation {
+        RefusalExplanation { reason, ..RefusalExplanation::default() }
     }
 }
 
@@ -100,8 +100,8 @@ impl Refusals {
 
     /// Counts a refusal. `explain` is called only if the row is new or its explanation is stale, and `limit` allows it,
     /// because one request can name thousands of topics.
-    pub fn note(&self, key: RefusalKey<'_>, limit: Option<&AuditLimit>, explain: impl FnOnce() -> RefusalGrounds) {
-        let place = RefusalPlace::of(&key);
+    pub fn note(&self, key: RefusalKey<'_>, limit: Option<&AuditLimit>, explain: impl FnOnce() -> RefusalExplanation) {
+        let place = HashedRefusalKey::of(&key);
         let now_ms = self.env.wall_ms();
         let is_admitted = || limit.is_none_or(|limit| limit.admit(self.env.now()).is_some());
         let is_counted = {
@@ -110,7 +110,7 @@ impl Refusals {
                 Some(row) => {
                     row.refused.count += 1;
                     row.refused.last_ms = now_ms;
-                    if (0..EXPLANATION_LIFE_MS).contains(&(now_ms - row.explained_ms)) || !is_admitted() {
+                    if (0..EXPLANATION_TTL_MS).contains(&(now_ms - row.explained_ms)) || !is_admitted() {
                         return;
                     }
                     true
@@ -119,7 +119,7 @@ impl Refusals {
                 None => return table.left_out += 1,
             }
         };
-        let mut row = KeptRefusal::new(&key, explain(), now_ms);
+        let mut row = RefusalEntry::new(&key, explain(), now_ms);
         let mut table = self.table.lock();
         if let Some(earlier) = table.rows.get(&place) {
             row.refused.count = earlier.refused.count + u64::from(!is_counted);
@@ -139,16 +139,18 @@ impl Refusals {
 
     /// The most recently denied topic that the client of `key` requested by name.
     pub fn denied_topic(&self, key: &RefusalKey<'_>) -> Option<String> {
-        let place = RefusalPlace::of(key);
+        let place = HashedRefusalKey::of(key);
         let table = self.table.lock();
-        let rows = table.rows.range(RefusalPlace { rest: 0, ..place }..=RefusalPlace { rest: u64::MAX, ..place });
-        let is_of_topic = |row: &&KeptRefusal| row.refused.resource_type == ResourceType::Topic.name() && !row.is_by_id;
+        let rows =
+            table.rows.range(HashedRefusalKey { rest: 0, ..place }..=HashedRefusalKey { rest: u64::MAX, ..place });
+        let is_of_topic =
+            |row: &&RefusalEntry| row.refused.resource_type == ResourceType::Topic.name() && !row.is_by_id;
         let rows = rows.map(|(_, row)| row).filter(is_of_topic).filter(|row| row.denied.is_some());
         rows.max_by_key(|row| row.refused.last_ms).map(|row| row.refused.resource.clone())
     }
 
     /// The rows of one principal, or all.
-    pub fn rows(&self, of: Option<&Principal>) -> Vec<KeptRefusal> {
+    pub fn rows(&self, of: Option<&Principal>) -> Vec<RefusalEntry> {
         let wanted = of.map(|principal| hash_of_principal(Some(principal)));
         let table = self.table.lock();
         let rows = table.rows.iter().filter(|(place, _)| wanted.is_none_or(|wanted| wanted == place.principal));
@@ -165,10 +167,10 @@ impl Refusals {
     }
 }
 
-impl KeptRefusal {
-    fn new(key: &RefusalKey<'_>, grounds: RefusalGrounds, now_ms: WallMillis) -> KeptRefusal {
+impl RefusalEntry {
+    fn new(key: &RefusalKey<'_>, explanation: RefusalExplanation, now_ms: WallMillis) -> RefusalEntry {
         let name = |text: &str| clipped(text, NAME_BYTES_MAX);
-        let refused = RefusedRequest {
+        let refused = RejectedRequest {
             principal: key.principal.map(|principal| name(&principal.to_string())).unwrap_or_default(),
             client_id: name(key.client_id),
             api: key.api.into(),
@@ -179,15 +181,15 @@ impl KeptRefusal {
             first_ms: now_ms,
             last_ms: now_ms,
             hosts: vec![key.host.to_canonical().to_string()],
-            reason: clipped(&grounds.reason, REASON_BYTES_MAX),
-            remedies: grounds.remedies,
-            ..RefusedRequest::default()
+            reason: clipped(&explanation.reason, REASON_BYTES_MAX),
+            remedies: explanation.remedies,
+            ..RejectedRequest::default()
         };
         let is_small = |(requester, _, name): &(Requester, _, String)| {
             requester.principal.name.len().max(name.len()) <= NAME_BYTES_MAX
         };
-        let denied = grounds.denied.filter(is_small);
-        KeptRefusal { refused, denied, is_by_id: grounds.is_by_id, explained_ms: now_ms }
+        let denied = explanation.denied.filter(is_small);
+        RefusalEntry { refused, denied, is_by_id: explanation.is_by_id, explained_ms: now_ms }
     }
 }
 
@@ -196,7 +198,7 @@ impl RefusalTable {
     fn shrink(&mut self) {
         let mut turns: Vec<_> =
             self.rows.iter().map(|(place, row)| (0, Reverse(row.refused.last_ms), *place)).collect();
-        let shares: [fn(&RefusalPlace, &RefusalPlace) -> bool; 3] = [
+        let shares: [fn(&HashedRefusalKey, &HashedRefusalKey) -> bool; 3] = [
             |a, b| (a.principal, a.host, a.client_id) == (b.principal, b.host, b.client_id),
             |a, b| (a.principal, a.host) == (b.principal, b.host),
             |a, b| a.principal == b.principal,
@@ -208,16 +210,16 @@ impl RefusalTable {
             }
         }
         turns.sort_unstable();
-        for (_, _, place) in turns.iter().skip(ROWS_KEPT) {
+        for (_, _, place) in turns.iter().skip(ROWS_RETAINED) {
             self.left_out += self.rows.remove(place).map_or(0, |row| row.refused.count);
         }
     }
 }
 
-impl RefusalPlace {
-    fn of(key: &RefusalKey<'_>) -> RefusalPlace {
+impl HashedRefusalKey {
+    fn of(key: &RefusalKey<'_>) -> HashedRefusalKey {
         let resource = key.resource.map(|(resource_type, name)| (resource_type.code(), name));
-        RefusalPlace {
+        HashedRefusalKey {
             principal: hash_of_principal(key.principal),
             host: key.host.to_canonical(),
             client_id: hash_of(key.client_id),
@@ -272,7 +274,7 @@ mod tests {
             }
             let rows = refusals.rows(None);
             assert_eq!(rows.iter().filter(|row| row.refused.client_id == "quiet").count(), 50, "{varies}");
-            assert!((ROWS_KEPT..=ROWS_MAX).contains(&rows.len()));
+            assert!((ROWS_RETAINED..=ROWS_MAX).contains(&rows.len()));
             assert_eq!(counted(&refusals), 5050);
         }
     }
@@ -292,7 +294,7 @@ mod tests {
         let long = "é".repeat(16_000);
         refuse(&refusals, (&long, 1, &long), &long, None);
         let own = refusals.rows(Some(&Principal::user(&long)));
-        let RefusedRequest { principal, client_id, resource, reason, .. } = &own[0].refused;
+        let RejectedRequest { principal, client_id, resource, reason, .. } = &own[0].refused;
         assert!([principal, client_id, resource].iter().all(|name| name.len() <= NAME_BYTES_MAX + 3));
         assert!(reason.len() <= REASON_BYTES_MAX + 3);
         assert!(refusals.rows(Some(&Principal::user(&format!("{long}x")))).is_empty());

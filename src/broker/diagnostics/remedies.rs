@@ -8,7 +8,7 @@
 
 use crate::authorizer::Requester;
 use ottla_admin::refusals::RefusalRemedy;
-use ottla_base::phrases::shell_word;
+use ottla_base::phrases::shell_quote;
 use ottla_security::acl::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
 
 /// The longest name that is not truncated. It exceeds the maximum length of a topic name.
@@ -119,7 +119,7 @@ impl AclDenial<'_> {
 /// A flag with a client-chosen value; `None` if a shell or the command might not pass the value on unchanged.
 pub fn flag(name: &str, value: &str) -> Option<String> {
     let is_safe = (1..=NAME_BYTES_MAX).contains(&value.len()) && value.trim() == value && !value.contains('\0');
-    is_safe.then(|| format!("{name}{}{}", if value.starts_with('-') { '=' } else { ' ' }, shell_word(value)))
+    is_safe.then(|| format!("{name}{}{}", if value.starts_with('-') { '=' } else { ' ' }, shell_quote(value)))
 }
 
 /// The text, or its first `bytes_max` bytes and an ellipsis.

@@ -1,7 +1,7 @@
 //! Describes the records from a group's offset onwards, in the logs that this broker leads: the age of the first
 //! record, the produce rate, and the time until retention may delete the record.
 //!
-//! Invariants: logs are read only for a query, and within its `ReadAllowance`. Results are cached, so the next query
+//! Invariants: logs are read only for a query, and within its `UnreadReadBudget`. Results are cached, so the next query
 //! continues where this one stopped. Values that are not known yet are omitted from the response.
 
 use std::collections::BTreeMap;
@@ -15,14 +15,14 @@ use tokio::time::Instant;
 use ottla_admin::groups::UnreadRecords;
 use ottla_base::env::Env;
 use ottla_base::ids::{Offset, TopicIdPartition, WallMillis};
-use ottla_coordinator::group::OffsetPace;
+use ottla_coordinator::group::OffsetRate;
 use ottla_partitions::{Isolation, LogOffsets, OffsetReader, Partition, Partitions, ReadRequest};
 use ottla_records::{BatchHeader, Codec};
 
 /// The maximum number of entries in each of the two tables. An entry takes about 100 bytes.
 const ENTRIES_MAX: usize = 100_000;
 /// How long a result is cached. It must expire because compaction may remove the record.
-const KNOWN_FOR_MS: i64 = 5 * 60_000;
+const CACHE_TTL_MS: i64 = 5 * 60_000;
 /// A query makes this many reads however slow the disk is, and then continues until its time is up.
 const READS_MIN: usize = 64;
 const READS_MAX: usize = 20_000;
@@ -32,7 +32,7 @@ const READ_BYTES_MAX: usize = 64 << 20;
 /// The size of one read, which returns a run of markers or one batch of any size.
 const READ_BYTES: usize = 4096;
 /// The first estimate of the produce rate is based on the record timestamps in a window of this length.
-const FIRST_PACE_MS: i64 = 15_000;
+const INITIAL_RATE_WINDOW_MS: i64 = 15_000;
 /// How long an estimate waits for a bucket.
 const TIER_WAIT: Duration = Duration::from_millis(200);
 
@@ -40,15 +40,15 @@ const TIER_WAIT: Duration = Duration::from_millis(200);
 pub struct UnreadLookups {
     env: Env,
     partitions: Partitions,
-    known: Mutex<KnownOfLogs>,
+    known: Mutex<UnreadLookupCache>,
 }
 
 #[derive(Default)]
-struct KnownOfLogs {
+struct UnreadLookupCache {
     /// The first unread records and the time of each search, keyed by the offset at which the search began.
-    firsts: BTreeMap<(TopicIdPartition, Offset), (FirstUnread, WallMillis)>,
+    first_unread: BTreeMap<(TopicIdPartition, Offset), (FirstUnread, WallMillis)>,
     /// The high watermarks of partitions with unread offsets, as sampled by queries.
-    ends: BTreeMap<TopicIdPartition, OffsetPace>,
+    ends: BTreeMap<TopicIdPartition, OffsetRate>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -67,7 +67,7 @@ struct UnreadLog {
 }
 
 /// The read budget of one query, and how much of it is used.
-struct ReadAllowance {
+struct UnreadReadBudget {
     until: Instant,
     reads: usize,
     bytes: usize,
@@ -102,7 +102,7 @@ impl UnreadLookups {
 
     /// Reads what is not yet known about these logs: the first unread records, and then the produce rates.
     async fn learn(&self, logs: &[&UnreadLog]) -> Option<()> {
-        let mut allowance = ReadAllowance { until: self.env.now() + READ_TIME, reads: 0, bytes: 0 };
+        let mut allowance = UnreadReadBudget { until: self.env.now() + READ_TIME, reads: 0, bytes: 0 };
         for log in logs {
             let mut first = self.known.lock().first(log);
             while let FirstUnread::NotBefore(from) = first
@@ -111,24 +111,24 @@ impl UnreadLookups {
                 allowance.take(self.env.now())?;
                 let Some(next) = self.read_first(log, from, &mut allowance).await else { break };
                 first = next;
-                let firsts = &mut self.known.lock().firsts;
-                if firsts.len() >= ENTRIES_MAX {
-                    firsts.clear();
+                let first_unread = &mut self.known.lock().first_unread;
+                if first_unread.len() >= ENTRIES_MAX {
+                    first_unread.clear();
                 }
-                firsts.insert((log.partition.id(), log.from), (first, self.env.wall_ms()));
+                first_unread.insert((log.partition.id(), log.from), (first, self.env.wall_ms()));
             }
         }
         for log in logs {
-            if self.known.lock().lacks_pace(log) {
+            if self.known.lock().lacks_rate(log) {
                 allowance.take(self.env.now())?;
-                self.estimate_pace(log).await;
+                self.estimate_rate(log).await;
             }
         }
         Some(())
     }
 
     /// One step of the search for the first record; `None` if the log cannot be read now.
-    async fn read_first(&self, log: &UnreadLog, from: Offset, allowance: &mut ReadAllowance) -> Option<FirstUnread> {
+    async fn read_first(&self, log: &UnreadLog, from: Offset, allowance: &mut UnreadReadBudget) -> Option<FirstUnread> {
         let request = ReadRequest {
             from,
             bytes_max: READ_BYTES,
@@ -156,26 +156,26 @@ impl UnreadLookups {
 
     /// Estimates the produce rate by treating record timestamps as write times, until queries have sampled the log's
     /// end.
-    async fn estimate_pace(&self, log: &UnreadLog) {
+    async fn estimate_rate(&self, log: &UnreadLog) {
         let now = self.env.wall_ms();
         let isolation = Isolation::ReadUncommitted;
         let reader = OffsetReader { isolation, leader_epoch: -1, leader_only: true };
-        let lookup = log.partition.offset_for_timestamp(now - FIRST_PACE_MS, reader);
+        let lookup = log.partition.offset_for_timestamp(now - INITIAL_RATE_WINDOW_MS, reader);
         let is_tiered = log.partition.is_only_in_tier(log.offsets.log_start);
         let found = if is_tiered { self.env.timeout(TIER_WAIT, lookup).await } else { Some(lookup.await) };
         let Some(Ok(found)) = found else { return };
         let end_then = found.map_or(log.end(), |record| record.offset.min(log.end()));
-        let mut pace = OffsetPace::new(now - FIRST_PACE_MS, end_then);
+        let mut pace = OffsetRate::new(now - INITIAL_RATE_WINDOW_MS, end_then);
         pace.note(now, log.end());
         self.known.lock().ends.insert(log.partition.id(), pace);
     }
 }
 
-impl KnownOfLogs {
+impl UnreadLookupCache {
     /// Forgets what is too old, and samples the ends of the logs.
     fn begin(&mut self, logs: &[&UnreadLog], now: WallMillis) {
-        self.firsts.retain(|_, (_, at)| (0..KNOWN_FOR_MS).contains(&(now - *at)));
-        self.ends.retain(|_, pace| (0..OffsetPace::WINDOW_MS).contains(&(now - pace.sampled_ms())));
+        self.first_unread.retain(|_, (_, at)| (0..CACHE_TTL_MS).contains(&(now - *at)));
+        self.ends.retain(|_, pace| (0..OffsetRate::WINDOW_MS).contains(&(now - pace.sampled_ms())));
         for log in logs {
             if let Some(pace) = self.ends.get_mut(&log.partition.id()) {
                 pace.note(now, log.end());
@@ -184,10 +184,12 @@ impl KnownOfLogs {
     }
 
     fn first(&self, log: &UnreadLog) -> FirstUnread {
-        self.firsts.get(&(log.partition.id(), log.from)).map_or(FirstUnread::NotBefore(log.from), |(first, _)| *first)
+        self.first_unread
+            .get(&(log.partition.id(), log.from))
+            .map_or(FirstUnread::NotBefore(log.from), |(first, _)| *first)
     }
 
-    fn lacks_pace(&self, log: &UnreadLog) -> bool {
+    fn lacks_rate(&self, log: &UnreadLog) -> bool {
         let has_record = matches!(self.first(log), FirstUnread::Record(_));
         has_record && self.ends.len() < ENTRIES_MAX && !self.ends.contains_key(&log.partition.id())
     }
@@ -231,7 +233,7 @@ impl UnreadLog {
     }
 }
 
-impl ReadAllowance {
+impl UnreadReadBudget {
     /// Counts a read; `None` if the query's budget is exhausted.
     fn take(&mut self, now: Instant) -> Option<()> {
         self.reads += 1;
@@ -291,9 +293,9 @@ mod tests {
         let records = at(1, builder.build_compressed(Codec::Gzip).unwrap());
         let marker = |offset| at(offset, EndMarker { committed: true, coordinator_epoch: 0 }.batch(7, 0, 999));
         let log = [marker(0), records, marker(4)];
-        let firsts = [0, 2, 3, 4].map(|from| first_in(&log, from).unwrap());
+        let first_unread = [0, 2, 3, 4].map(|from| first_in(&log, from).unwrap());
         let [a, b, c] = [100, 200, 300].map(FirstUnread::Record);
-        assert_eq!(firsts, [a, b, c, FirstUnread::NotBefore(5)]);
+        assert_eq!(first_unread, [a, b, c, FirstUnread::NotBefore(5)]);
         assert_eq!(first_in(&[Bytes::from_static(b"no batch")], 0), None);
     }
 
@@ -308,7 +310,7 @@ mod tests {
     async fn a_question_reads_within_its_allowance() {
         let now = ottla_base::env::Env::real().now();
         let reads = |until, bytes| {
-            let mut allowance = ReadAllowance { until, reads: 0, bytes };
+            let mut allowance = UnreadReadBudget { until, reads: 0, bytes };
             std::iter::from_fn(|| allowance.take(now)).count()
         };
         assert_eq!([reads(now, 0), reads(now + READ_TIME, 0), reads(now, READ_BYTES_MAX)], [READS_MIN, READS_MAX, 0]);

@@ -54,7 +54,7 @@ pub struct QuotaLimits {
 
 /// The user, the client ID or both, by which usage is aggregated. An empty name matches all.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct Account {
+pub struct QuotaAccount {
     pub user: Arc<str>,
     pub client: Arc<str>,
 }
@@ -80,10 +80,10 @@ impl QuotaLimits {
         self.pairs.is_empty() && self.users.is_empty() && self.clients.is_empty()
     }
 
-    pub fn account(&self, user: &Arc<str>, client: &Arc<str>) -> Account {
+    pub fn account(&self, user: &Arc<str>, client: &Arc<str>) -> QuotaAccount {
         let (by_user, by_client) = self.measured_by(user, client);
         let part = |measured: bool, name: &Arc<str>| if measured { Arc::clone(name) } else { Arc::default() };
-        Account { user: part(by_user, user), client: part(by_client, client) }
+        QuotaAccount { user: part(by_user, user), client: part(by_client, client) }
     }
 
     /// Whether usage is tracked by user, and whether by client ID. If only one kind of quota is set, that kind decides,
@@ -102,8 +102,8 @@ impl QuotaLimits {
     }
 
     /// The quota of an account; `None` if it has none.
-    pub fn bound(&self, account: &Account) -> Option<f64> {
-        let Account { user, client } = account;
+    pub fn bound(&self, account: &QuotaAccount) -> Option<f64> {
+        let QuotaAccount { user, client } = account;
         match (user.is_empty(), client.is_empty()) {
             (false, false) => {
                 let of_user = self.pairs.named.get(&**user).and_then(|clients| clients.find(client));

@@ -11,7 +11,7 @@ use arc_swap::ArcSwap;
 use imbl::OrdMap;
 use parking_lot::Mutex;
 
-use super::limits::Account;
+use super::limits::QuotaAccount;
 use super::window::{Samples, TokenBucket, Windows};
 
 /// The maximum number of accounts for one resource. Clients choose their client IDs, and so control the number of
@@ -24,11 +24,11 @@ const IDLE_MS: u64 = 3_600_000;
 /// The minimum time between two sweeps for idle meters.
 const SWEEP_MS: u64 = 60_000;
 /// Throttle times are averaged over two windows of 30 seconds, as any metric of Kafka is.
-const AVERAGED: Windows = Windows { count: 2, window_ms: 30_000 };
+const THROTTLE_WINDOWS: Windows = Windows { count: 2, window_ms: 30_000 };
 
 /// The recent usage of one account.
 pub struct Meter {
-    used_ms: AtomicU64,
+    last_used_ms: AtomicU64,
     state: Mutex<MeterState>,
 }
 
@@ -52,12 +52,12 @@ pub struct Reading {
 
 impl Meter {
     fn new(now_ms: u64) -> Meter {
-        Meter { used_ms: AtomicU64::new(now_ms), state: Mutex::default() }
+        Meter { last_used_ms: AtomicU64::new(now_ms), state: Mutex::default() }
     }
 
     /// Records the use of `value`; returns the throttle time in milliseconds if the rate is above `bound` per second.
     pub fn record(&self, windows: Windows, value: f64, bound: Option<f64>, now_ms: u64) -> u64 {
-        self.used_ms.store(now_ms, Ordering::Relaxed);
+        self.last_used_ms.store(now_ms, Ordering::Relaxed);
         let mut state = self.state.lock();
         state.rate.record(windows, value, now_ms);
         bound.map_or(0, |bound| state.rate.wait_ms(windows, bound, now_ms))
@@ -66,7 +66,7 @@ impl Meter {
     /// Takes tokens, and returns the throttle time in milliseconds if the bucket is in debt. With `strict`, no tokens
     /// are taken while it is in debt.
     pub fn take(&self, windows: Windows, count: f64, bound: f64, strict: bool, now_ms: u64) -> u64 {
-        self.used_ms.store(now_ms, Ordering::Relaxed);
+        self.last_used_ms.store(now_ms, Ordering::Relaxed);
         let mut state = self.state.lock();
         if strict {
             let wait_ms = state.tokens.wait_ms(windows, bound, now_ms);
@@ -81,7 +81,7 @@ impl Meter {
 
     /// Records a throttle time.
     pub fn throttled(&self, wait_ms: u64, now_ms: u64) {
-        self.state.lock().throttled.record(AVERAGED, wait_ms as f64, now_ms);
+        self.state.lock().throttled.record(THROTTLE_WINDOWS, wait_ms as f64, now_ms);
     }
 
     fn read(&self, windows: Windows, bound: Option<f64>, now_ms: u64) -> Reading {
@@ -89,17 +89,17 @@ impl Meter {
         Reading {
             rate: state.rate.rate(windows, now_ms),
             tokens: bound.map(|bound| state.tokens.tokens(windows, bound, now_ms)),
-            throttle_ms: state.throttled.mean(AVERAGED, now_ms),
+            throttle_ms: state.throttled.mean(THROTTLE_WINDOWS, now_ms),
         }
     }
 
     fn is_idle(&self, now_ms: u64) -> bool {
-        now_ms.saturating_sub(self.used_ms.load(Ordering::Relaxed)) > IDLE_MS
+        now_ms.saturating_sub(self.last_used_ms.load(Ordering::Relaxed)) > IDLE_MS
     }
 }
 
 #[derive(Default)]
-struct Adding {
+struct MeterAdmissionState {
     /// The time of the last sweep for idle meters.
     swept_ms: u64,
     /// Bytes of all names.
@@ -111,18 +111,18 @@ struct Adding {
 pub struct AccountMeters {
     by_account: ArcSwap<ByAccount>,
     /// Locked while a meter is added.
-    adding: Mutex<Adding>,
+    adding: Mutex<MeterAdmissionState>,
 }
 
 impl AccountMeters {
-    pub fn of(&self, account: &Account, now_ms: u64) -> Arc<Meter> {
+    pub fn of(&self, account: &QuotaAccount, now_ms: u64) -> Arc<Meter> {
         match self.by_account.load().get(account) {
             Some(meter) => Arc::clone(meter),
             None => self.add(account, now_ms),
         }
     }
 
-    fn add(&self, account: &Account, now_ms: u64) -> Arc<Meter> {
+    fn add(&self, account: &QuotaAccount, now_ms: u64) -> Arc<Meter> {
         let mut adding = self.adding.lock();
         let mut meters = ByAccount::clone(&self.by_account.load());
         if let Some(meter) = meters.get(account) {
@@ -135,7 +135,7 @@ impl AccountMeters {
         }
         adding.name_bytes += name_bytes(account);
         while meters.len() >= METERS_MAX || (adding.name_bytes > NAME_BYTES_MAX && !meters.is_empty()) {
-            meters = roomier(&meters);
+            meters = without_lru(&meters);
             adding.name_bytes = meters.keys().map(name_bytes).sum::<usize>() + name_bytes(account);
         }
         let meter = Arc::new(Meter::new(now_ms));
@@ -148,17 +148,17 @@ impl AccountMeters {
     pub fn read(
         &self,
         windows: Windows,
-        bound: impl Fn(&Account) -> Option<f64>,
+        bound: impl Fn(&QuotaAccount) -> Option<f64>,
         now_ms: u64,
-    ) -> Vec<(Account, Reading)> {
+    ) -> Vec<(QuotaAccount, Reading)> {
         let meters = self.by_account.load();
         meters.iter().map(|(account, meter)| (account.clone(), meter.read(windows, bound(account), now_ms))).collect()
     }
 }
 
-type ByAccount = OrdMap<Account, Arc<Meter>>;
+type ByAccount = OrdMap<QuotaAccount, Arc<Meter>>;
 
-fn name_bytes(account: &Account) -> usize {
+fn name_bytes(account: &QuotaAccount) -> usize {
     account.user.len() + account.client.len()
 }
 
@@ -168,14 +168,14 @@ fn kept(meters: &ByAccount, mut stays: impl FnMut(&Meter) -> bool) -> ByAccount 
 }
 
 /// Returns the meters without the least recently used tenth.
-fn roomier(meters: &ByAccount) -> ByAccount {
+fn without_lru(meters: &ByAccount) -> ByAccount {
     let surplus = meters.len() / 10 + 1;
-    let mut used_ms: Vec<u64> = meters.values().map(|meter| meter.used_ms.load(Ordering::Relaxed)).collect();
-    used_ms.sort_unstable();
-    let oldest_ms = used_ms[surplus - 1];
+    let mut last_used_ms: Vec<u64> = meters.values().map(|meter| meter.last_used_ms.load(Ordering::Relaxed)).collect();
+    last_used_ms.sort_unstable();
+    let oldest_ms = last_used_ms[surplus - 1];
     let mut goes = surplus;
     kept(meters, |meter| {
-        let stays = goes == 0 || meter.used_ms.load(Ordering::Relaxed) > oldest_ms;
+        let stays = goes == 0 || meter.last_used_ms.load(Ordering::Relaxed) > oldest_ms;
         goes -= usize::from(!stays);
         stays
     })
@@ -187,8 +187,8 @@ mod tests {
 
     const WINDOWS: Windows = Windows { count: 11, window_ms: 1000 };
 
-    fn account(client: &str) -> Account {
-        Account { user: Arc::default(), client: client.into() }
+    fn account(client: &str) -> QuotaAccount {
+        QuotaAccount { user: Arc::default(), client: client.into() }
     }
 
     #[test]

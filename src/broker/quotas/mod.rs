@@ -29,7 +29,7 @@ use ottla_metadata::{
     CONSUMER_BYTE_RATE, CONTROLLER_MUTATION_RATE, ClientQuotas, PRODUCER_BYTE_RATE, REQUEST_PERCENTAGE,
 };
 
-pub use limits::Account;
+pub use limits::QuotaAccount;
 pub use meters::Reading;
 pub use window::Windows;
 
@@ -73,7 +73,7 @@ impl Resource {
 
 /// The quotas of one image.
 #[derive(Default)]
-struct InForce {
+struct EffectiveQuotas {
     quotas: ClientQuotas,
     by_resource: [QuotaLimits; 4],
     addresses: AddressLimits,
@@ -82,16 +82,16 @@ struct InForce {
 /// The effective quotas and the usage of all clients.
 pub struct Quotas {
     env: Env,
-    born: Instant,
+    created_at: Instant,
     windows: Windows,
     mutation_windows: Windows,
-    in_force: ArcSwap<InForce>,
+    effective: ArcSwap<EffectiveQuotas>,
     meters: [AccountMeters; 4],
     addresses: AddressMeters,
 }
 
 /// A client's meter and its bound.
-pub struct Measured {
+pub struct BoundedMeter {
     meter: Arc<Meter>,
     bound: Option<f64>,
 }
@@ -104,10 +104,10 @@ impl Quotas {
             Windows::of(settings.controller_quota_window_num, settings.controller_quota_window_size_seconds);
         Arc::new(Quotas {
             env: env.clone(),
-            born: env.now(),
+            created_at: env.now(),
             windows,
             mutation_windows,
-            in_force: ArcSwap::default(),
+            effective: ArcSwap::default(),
             meters: Default::default(),
             addresses: AddressMeters::default(),
         })
@@ -115,12 +115,12 @@ impl Quotas {
 
     /// Applies the quotas of an image. Quotas for host names take effect once the names are resolved.
     pub fn follow(self: &Arc<Self>, quotas: &ClientQuotas) {
-        if self.in_force.load().quotas.is_same(quotas) {
+        if self.effective.load().quotas.is_same(quotas) {
             return;
         }
         let (addresses, names) = AddressLimits::of(quotas);
         let by_resource = Resource::ALL.map(|resource| QuotaLimits::of(quotas, resource.key()));
-        self.in_force.store(Arc::new(InForce { quotas: quotas.clone(), by_resource, addresses }));
+        self.effective.store(Arc::new(EffectiveQuotas { quotas: quotas.clone(), by_resource, addresses }));
         if names.is_empty() {
             return;
         }
@@ -141,42 +141,42 @@ impl Quotas {
 
     /// Adds the addresses of a host name, unless the quotas have changed in the meantime.
     fn add_addresses(&self, quotas: &ClientQuotas, found: &[IpAddr], rate: f64) {
-        let current = self.in_force.load();
+        let current = self.effective.load();
         if !current.quotas.is_same(quotas) {
             return;
         }
         let mut addresses = current.addresses.clone();
         found.iter().for_each(|address| addresses.add(*address, rate));
         let by_resource = Resource::ALL.map(|resource| QuotaLimits::of(quotas, resource.key()));
-        self.in_force.store(Arc::new(InForce { quotas: quotas.clone(), by_resource, addresses }));
+        self.effective.store(Arc::new(EffectiveQuotas { quotas: quotas.clone(), by_resource, addresses }));
     }
 
     /// True if any quota is set for this resource.
     pub fn watch(&self, resource: Resource) -> bool {
-        !self.in_force.load().by_resource[resource as usize].is_empty()
+        !self.effective.load().by_resource[resource as usize].is_empty()
     }
 
     /// The meter and the bound of a client; `None` if nothing is set for this resource.
-    pub fn measured(&self, resource: Resource, user: &Arc<str>, client: &Arc<str>) -> Option<Measured> {
-        let in_force = self.in_force.load();
-        let limits = &in_force.by_resource[resource as usize];
+    pub fn measured(&self, resource: Resource, user: &Arc<str>, client: &Arc<str>) -> Option<BoundedMeter> {
+        let effective = self.effective.load();
+        let limits = &effective.by_resource[resource as usize];
         if limits.is_empty() {
             return None;
         }
         let account = limits.account(user, client);
         let bound = limits.bound(&account);
-        Some(Measured { meter: self.meters[resource as usize].of(&account, self.now_ms()), bound })
+        Some(BoundedMeter { meter: self.meters[resource as usize].of(&account, self.now_ms()), bound })
     }
 
     /// The account to which a client's usage is charged, and its quota; `None` if it has none.
-    pub fn bound_of(&self, resource: Resource, user: &Arc<str>, client: &Arc<str>) -> Option<(Account, f64)> {
-        let limits = &self.in_force.load().by_resource[resource as usize];
+    pub fn bound_of(&self, resource: Resource, user: &Arc<str>, client: &Arc<str>) -> Option<(QuotaAccount, f64)> {
+        let limits = &self.effective.load().by_resource[resource as usize];
         let account = limits.account(user, client);
         limits.bound(&account).map(|bound| (account, bound))
     }
 
     /// Records that a client has used `value`; returns its throttle time in milliseconds.
-    pub fn record(&self, resource: Resource, measured: &Measured, value: f64) -> u64 {
+    pub fn record(&self, resource: Resource, measured: &BoundedMeter, value: f64) -> u64 {
         let wait_ms = measured.meter.record(self.windows, value, measured.bound, self.now_ms());
         match resource {
             // Requests queue up meanwhile, so Kafka limits this throttle time to one window.
@@ -186,42 +186,42 @@ impl Quotas {
     }
 
     /// Reverts usage that was recorded earlier.
-    pub fn take_back(&self, measured: &Measured, value: f64) {
+    pub fn take_back(&self, measured: &BoundedMeter, value: f64) {
         measured.meter.record(self.windows, -value, None, self.now_ms());
     }
 
     /// Records that partitions are created or deleted; returns the throttle time in milliseconds. With `strict` a time
     /// above 0 means that nothing may be created or deleted.
-    pub fn mutate(&self, measured: &Measured, partitions: usize, strict: bool) -> u64 {
+    pub fn mutate(&self, measured: &BoundedMeter, partitions: usize, strict: bool) -> u64 {
         let Some(bound) = measured.bound else { return 0 };
         measured.meter.take(self.mutation_windows, partitions as f64, bound, strict, self.now_ms())
     }
 
     /// Records the throttle time of a client for the metrics.
-    pub fn throttled(&self, measured: &Measured, wait_ms: u64) {
+    pub fn throttled(&self, measured: &BoundedMeter, wait_ms: u64) {
         measured.meter.throttled(wait_ms, self.now_ms());
     }
 
     /// The largest burst that a client can use without being certain to be throttled.
-    pub fn burst(&self, measured: &Measured) -> Option<f64> {
+    pub fn burst(&self, measured: &BoundedMeter) -> Option<f64> {
         measured.bound.map(|bound| bound * self.windows.whole_seconds())
     }
 
     /// Records a new connection; returns how long it has to wait if it is above the creation rate of its address.
     pub fn connected(&self, address: IpAddr) -> Option<Duration> {
-        let in_force = self.in_force.load();
-        if in_force.addresses.is_empty() {
+        let effective = self.effective.load();
+        if effective.addresses.is_empty() {
             return None;
         }
-        let bound = in_force.addresses.bound(address)?;
+        let bound = effective.addresses.bound(address)?;
         let wait_ms = self.addresses.connected(address, self.windows, bound, self.now_ms());
         (wait_ms > 0).then(|| Duration::from_millis(wait_ms))
     }
 
     /// The usage of every account for a resource, in order.
-    pub fn readings(&self, resource: Resource) -> Vec<(Account, Reading)> {
-        let in_force = self.in_force.load();
-        let limits = &in_force.by_resource[resource as usize];
+    pub fn readings(&self, resource: Resource) -> Vec<(QuotaAccount, Reading)> {
+        let effective = self.effective.load();
+        let limits = &effective.by_resource[resource as usize];
         let windows = match resource {
             Resource::ControllerMutation => self.mutation_windows,
             _ => self.windows,
@@ -230,7 +230,7 @@ impl Quotas {
     }
 
     fn now_ms(&self) -> u64 {
-        (self.env.now() - self.born).as_millis() as u64
+        (self.env.now() - self.created_at).as_millis() as u64
     }
 
     /// Applies a quota without an image, for tests: connections per second from an address.

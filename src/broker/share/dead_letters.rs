@@ -29,9 +29,9 @@ use ottla_base::ids::{Offset, PartitionIndex, TopicId};
 use ottla_client::{ClientError, Destination, KafkaClient, RetryPolicy, produce_request, produced_offset};
 use ottla_config::{Config, GroupSettings};
 use ottla_metadata::{ClusterImage, Metadata, MutationQuota, NewTopic, ResourceKind};
-use ottla_partitions::share::{DeadLetters, GiveUpReason};
+use ottla_partitions::share::{DeadLetterRange, ShareDiscardReason};
 use ottla_partitions::{Isolation, ReadRequest};
-use ottla_records::{BatchBuilder, BatchHeader, Header, RecordChoice};
+use ottla_records::{BatchBuilder, BatchHeader, BatchRecordSelection, Header};
 
 /// The last Produce version that identifies topics by name.
 const PRODUCE_VERSION: i16 = 12;
@@ -47,7 +47,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const BATCH_BYTES: usize = 512 << 10;
 const READ_BYTES: usize = 1 << 20;
 /// Decoded records are kept up to about this size.
-const KNOWN_BYTES_MAX: usize = 32 << 20;
+const CACHED_BYTES_MAX: usize = 32 << 20;
 /// The topic name and the error message that are kept for a failure are truncated to this size.
 const MESSAGE_BYTES_MAX: usize = 400;
 const NAME: &str = "errors.deadletterqueue.topic.name";
@@ -104,7 +104,7 @@ impl DeadLetterWriter {
     }
 
     /// Copies records to the dead-letter topic of their group, if it has one. Returns the outcome as counts.
-    pub(super) async fn copy(&self, hosted: &HostedSharePartition, letters: &[DeadLetters]) -> ShareRetries {
+    pub(super) async fn copy(&self, hosted: &HostedSharePartition, letters: &[DeadLetterRange]) -> ShareRetries {
         let settings = self.group_settings(hosted);
         let name = settings.errors_deadletterqueue_topic_name;
         if name.is_empty() {
@@ -256,7 +256,7 @@ impl DeadLetterWriter {
     async fn send_dead_letters(
         &self,
         hosted: &HostedSharePartition,
-        letters: &[DeadLetters],
+        letters: &[DeadLetterRange],
         topic: &DeadLetterTopic,
         has_copies: bool,
     ) -> Result<(), WriteError> {
@@ -284,7 +284,7 @@ impl DeadLetterWriter {
             if !batch.is_empty() && batch.size_bytes() + size(&content) > bytes_max {
                 let full = std::mem::replace(&mut batch, BatchBuilder::new(now_ms));
                 let stored = self.store_dead_letters(&topic.name, partition, full, &hosted.letters).await;
-                stored.map_err(|error| WriteError::of_produce(error, unwritten_from))?;
+                stored.map_err(|error| WriteError::from_produce_error(error, unwritten_from))?;
                 unwritten_from = offset;
             }
             batch.push(now_ms, content.0.as_deref(), content.1.as_deref(), &headers);
@@ -293,7 +293,7 @@ impl DeadLetterWriter {
             return Ok(());
         }
         let stored = self.store_dead_letters(&topic.name, partition, batch, &hosted.letters).await;
-        stored.map_err(|error| WriteError::of_produce(error, unwritten_from))
+        stored.map_err(|error| WriteError::from_produce_error(error, unwritten_from))
     }
 
     /// Produces a batch to the leader, and waits until all in-sync replicas have stored it.
@@ -328,7 +328,7 @@ impl WriteError {
         WriteError { cause, message: message.to_owned(), from: Offset::MIN }
     }
 
-    fn of_produce(error: ClientError, from: Offset) -> WriteError {
+    fn from_produce_error(error: ClientError, from: Offset) -> WriteError {
         let cause = match error.code() {
             ErrorCode::TopicAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed => DeadLetterCause::Denied,
             code if is_retriable(code) || ottla_client::is_retriable(code) => DeadLetterCause::Unavailable,
@@ -339,7 +339,7 @@ impl WriteError {
 }
 
 /// The offsets of `letters` from `from` on, with adjacent ranges joined.
-fn unwritten(letters: &[DeadLetters], from: Offset) -> Vec<RangeInclusive<Offset>> {
+fn unwritten(letters: &[DeadLetterRange], from: Offset) -> Vec<RangeInclusive<Offset>> {
     let mut ranges: Vec<RangeInclusive<Offset>> = Vec::new();
     for letters in letters.iter().filter(|letters| letters.last >= from) {
         match ranges.last_mut() {
@@ -369,10 +369,10 @@ fn is_retriable(code: ErrorCode) -> bool {
     )
 }
 
-fn headers(topic: &str, hosted: &HostedSharePartition, letters: &DeadLetters, offset: Offset) -> Vec<Header> {
+fn headers(topic: &str, hosted: &HostedSharePartition, letters: &DeadLetterRange, offset: Offset) -> Vec<Header> {
     let reason = letters.reason.map(|reason| match reason {
-        GiveUpReason::Rejected => "Offset rejected by client.",
-        GiveUpReason::DeliveredTooOften => "Offset delivery count exceeded the threshold.",
+        ShareDiscardReason::Rejected => "Offset rejected by client.",
+        ShareDiscardReason::DeliveredTooOften => "Offset delivery count exceeded the threshold.",
     });
     let headers = [
         ("__dlq.errors.topic", Some(topic.to_owned())),
@@ -402,7 +402,8 @@ impl Originals<'_> {
             let read = self.hosted.partition.read_from_either_tier(requested).await.ok()?;
             self.known = BTreeMap::new();
             self.read = (offset, offset + 1);
-            let choice = RecordChoice { offsets: offset..=Offset::MAX, record_bytes_max: self.record_bytes_max };
+            let choice =
+                BatchRecordSelection { offsets: offset..=Offset::MAX, record_bytes_max: self.record_bytes_max };
             let mut held_bytes = 0;
             for batch in &read.batches {
                 let header = BatchHeader::parse(batch).ok()?;
@@ -410,10 +411,10 @@ impl Originals<'_> {
                     let at = record.offset(&header);
                     held_bytes += record.held_bytes();
                     self.known.insert(at, (record.key, record.value));
-                    if held_bytes < KNOWN_BYTES_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(at + 1) }
+                    if held_bytes < CACHED_BYTES_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(at + 1) }
                 });
                 self.read.1 = full_at.ok()?.unwrap_or(header.next_offset());
-                if held_bytes >= KNOWN_BYTES_MAX {
+                if held_bytes >= CACHED_BYTES_MAX {
                     break;
                 }
             }
@@ -429,7 +430,7 @@ mod tests {
     #[test]
     fn records_that_were_written_before_a_failure_are_not_counted() {
         let ranges = [(0, 1), (3, 5), (6, 6), (9, 9)];
-        let letters = ranges.map(|(first, last)| DeadLetters { first, last, count: 1, reason: None });
+        let letters = ranges.map(|(first, last)| DeadLetterRange { first, last, count: 1, reason: None });
         assert_eq!(unwritten(&letters, Offset::MIN), [0..=1, 3..=6, 9..=9]);
         assert_eq!(unwritten(&letters, 4), [4..=6, 9..=9]);
     }

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use super::dead_letters::DeadLetterWriter;
 use super::hosted::HostedSharePartition;
 use super::persister::SharePersister;
-use super::retries::{PartitionRetries, RetryCounters, SuspendedWaits};
+use super::retries::{PartitionRetries, RetryCounters, SuspendedBackoffs};
 use super::sessions::{ShareMemberId, ShareSessions};
 use crate::handles::BrokerHandles;
 use crate::internal_topics::TopicCreator;
@@ -42,9 +42,9 @@ pub struct ShareGroups {
     pub(super) persister: Arc<SharePersister>,
     pub(super) dead_letters: DeadLetterWriter,
     pub(super) counters: RetryCounters,
-    pub(super) suspended: SuspendedWaits,
+    pub(super) suspended: SuspendedBackoffs,
     /// The time origin for record lock deadlines.
-    born: Instant,
+    created_at: Instant,
     pub sessions: Mutex<ShareSessions>,
     session_ended: Notify,
     hosted: Mutex<BTreeMap<SharePartitionKey, Arc<HostedSharePartition>>>,
@@ -84,8 +84,8 @@ impl ShareGroups {
             persister: Arc::clone(persister),
             dead_letters: DeadLetterWriter::new(handles, topics),
             counters: RetryCounters::new(),
-            suspended: SuspendedWaits::default(),
-            born: handles.env.now(),
+            suspended: SuspendedBackoffs::default(),
+            created_at: handles.env.now(),
             sessions: Mutex::default(),
             session_ended: Notify::new(),
             hosted: Mutex::default(),
@@ -96,12 +96,12 @@ impl ShareGroups {
 
     /// The current time on the share partitions' clock.
     pub(crate) fn elapsed_ms(&self) -> u64 {
-        self.env.now().duration_since(self.born).as_millis() as u64
+        self.env.now().duration_since(self.created_at).as_millis() as u64
     }
 
     /// Converts a time on the share partitions' clock to an instant.
     pub(crate) fn instant_at(&self, at_ms: u64) -> Instant {
-        self.born + Duration::from_millis(at_ms)
+        self.created_at + Duration::from_millis(at_ms)
     }
 
     /// Returns the guard that a connection with share sessions must hold.

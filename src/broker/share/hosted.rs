@@ -16,8 +16,8 @@ use ottla_base::ids::LeaderEpoch;
 use ottla_base::sabotage;
 use ottla_coordinator::share::{SharePartitionKey, WriteShareState};
 use ottla_partitions::share::{
-    Acknowledgement, AcquireRequest, Acquired, ChangeId, DeadLetters, DeliveryEvents, DeliveryFigures, DeliveryLimits,
-    NextRead, ShareBackoff, SharePartition,
+    Acknowledgement, AcquireRequest, Acquired, ChangeId, DeadLetterRange, DeliveryEvents, DeliveryLimits, NextRead,
+    ShareBackoff, SharePartition, SharePartitionMetrics,
 };
 use ottla_partitions::{FetchWait, FetchWaits, Partition};
 
@@ -133,7 +133,7 @@ impl HostedSharePartition {
     }
 
     /// The values for metrics; `None` while the share partition is not being served.
-    pub fn figures(&self) -> Option<DeliveryFigures> {
+    pub fn figures(&self) -> Option<SharePartitionMetrics> {
         self.state.lock().records().map(|records| records.figures())
     }
 
@@ -322,7 +322,7 @@ impl HostedSharePartition {
             state.fetches.wake();
             if let Err(code) = outcome {
                 tracing::info!(share_partition = %self.key, %code, "cannot write share partition state");
-                if is_lost(code) {
+                if is_fenced(code) {
                     state.close(ErrorCode::NotLeaderOrFollower);
                 }
                 if state.changes.is_empty() {
@@ -355,7 +355,7 @@ impl HostedSharePartition {
     }
 
     /// The records to copy next. Only one task copies: with `is_first` the result is `None` if that task runs already.
-    fn dead_letters(&self, is_first: bool) -> Option<Vec<DeadLetters>> {
+    fn dead_letters(&self, is_first: bool) -> Option<Vec<DeadLetterRange>> {
         let mut state = self.state.lock();
         if is_first && state.is_copying {
             return None;
@@ -400,7 +400,7 @@ impl HostedSharePartition {
 
 /// True if this broker may no longer write a share partition: a newer leader has read its state, or the group
 /// coordinator has reinitialized or deleted it.
-fn is_lost(code: ErrorCode) -> bool {
+fn is_fenced(code: ErrorCode) -> bool {
     matches!(
         code,
         ErrorCode::FencedLeaderEpoch

@@ -53,7 +53,7 @@ pub trait ShareStateCall: TypedRequest<ShareStateShard> + Clone + Sync {
 }
 
 /// Responses, each with the index of its request.
-type PlacedResponses<Q> = Vec<(usize, Result<<Q as TypedRequest<ShareStateShard>>::Answer, ErrorCode>)>;
+type IndexedResponses<Q> = Vec<(usize, Result<<Q as TypedRequest<ShareStateShard>>::Answer, ErrorCode>)>;
 
 /// Reads and writes the state of share partitions at their share coordinators, on this broker or on another.
 pub struct SharePersister {
@@ -103,7 +103,11 @@ impl SharePersister {
     }
 
     /// Sends each of the requests at the indexes `places` to its coordinator, once.
-    async fn query_each_coordinator<Q: ShareStateCall>(&self, requested: &[Q], places: &[usize]) -> PlacedResponses<Q> {
+    async fn query_each_coordinator<Q: ShareStateCall>(
+        &self,
+        requested: &[Q],
+        places: &[usize],
+    ) -> IndexedResponses<Q> {
         if self.topics.ensure_internal_topic(SHARE_GROUP_STATE).await.is_err() {
             return Vec::new();
         }
@@ -137,7 +141,7 @@ impl SharePersister {
         broker: BrokerId,
         requested: &[Q],
         places: Vec<usize>,
-    ) -> PlacedResponses<Q> {
+    ) -> IndexedResponses<Q> {
         let mut by_id = BTreeMap::new();
         let mut topics = ByTopic::new();
         for place in places {

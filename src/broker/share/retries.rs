@@ -39,9 +39,9 @@ pub(super) struct RetryCounters {
 /// The pending back-offs of closed share partitions, each with the leader epoch in which the share partition was
 /// served.
 #[derive(Default)]
-pub(super) struct SuspendedWaits(Mutex<BTreeMap<SharePartitionKey, (LeaderEpoch, BackoffWaits)>>);
+pub(super) struct SuspendedBackoffs(Mutex<BTreeMap<SharePartitionKey, (LeaderEpoch, BackoffWaits)>>);
 
-impl SuspendedWaits {
+impl SuspendedBackoffs {
     /// Stores the back-offs of a share partition. At the limit, another share partition is evicted, and its back-offs
     /// restart.
     pub(super) fn keep(&self, key: &SharePartitionKey, leader_epoch: LeaderEpoch, waits: BackoffWaits) {

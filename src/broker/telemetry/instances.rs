@@ -17,7 +17,7 @@ use ottla_records::Codec;
 const INSTANCES_MAX: usize = 16_384;
 
 /// An instance is kept for at least this long after its last request, and for at least three push intervals.
-const KNOWN_MS: i64 = 60_000;
+const INSTANCE_TTL_MS: i64 = 60_000;
 
 /// The push interval of a client that matches no subscription.
 const INTERVAL_MS_DEFAULT: i32 = 300_000;
@@ -26,7 +26,7 @@ const ALL: &str = "*";
 
 /// The subscription of one client: the metrics to push, and the interval.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Granted {
+pub struct GrantedSubscription {
     pub subscription_id: i32,
     pub metrics: Vec<String>,
     pub interval_ms: i32,
@@ -34,7 +34,7 @@ pub struct Granted {
 
 struct Instance {
     attributes: Attributes,
-    granted: Granted,
+    granted: GrantedSubscription,
     /// The version of the subscriptions from which `granted` was computed.
     version: u64,
     last_get_ms: WallMillis,
@@ -73,7 +73,7 @@ impl Instances {
         settings: &Settings,
         client: &Client,
         now_ms: WallMillis,
-    ) -> Result<Granted, ErrorCode> {
+    ) -> Result<GrantedSubscription, ErrorCode> {
         let instance = self.instance(settings, client, now_ms);
         let waited = now_ms - instance.last_get_ms.max(instance.last_push_ms);
         if waited >= i64::from(instance.granted.interval_ms) {
@@ -96,7 +96,7 @@ impl Instances {
         now_ms: WallMillis,
     ) -> Result<(), ErrorCode> {
         let instance = self.instance(settings, client, now_ms);
-        let judged = instance.judge(push, now_ms);
+        let judged = instance.validate_push(push, now_ms);
         instance.terminating = push.terminating;
         instance.last_error = judged.err();
         judged
@@ -111,7 +111,7 @@ impl Instances {
 
     /// The time at which a client's pushed metrics expire.
     pub fn expiry(&self, id: KafkaUuid, now_ms: WallMillis) -> WallMillis {
-        self.by_id.get(&id).map_or(now_ms + KNOWN_MS, |instance| instance.expires_ms)
+        self.by_id.get(&id).map_or(now_ms + INSTANCE_TTL_MS, |instance| instance.expires_ms)
     }
 
     pub fn disconnected(&mut self, id: KafkaUuid, connection: u64) {
@@ -157,7 +157,7 @@ impl Instances {
         self.requests += 1;
         instance.used = self.requests;
         instance.connection = client.connection;
-        instance.expires_ms = now_ms + KNOWN_MS.max(3 * i64::from(instance.granted.interval_ms));
+        instance.expires_ms = now_ms + INSTANCE_TTL_MS.max(3 * i64::from(instance.granted.interval_ms));
         self.by_use.insert((instance.used, id));
         self.by_expiry.insert((instance.expires_ms, id));
         self.by_id.entry(id).or_insert(instance)
@@ -183,7 +183,7 @@ impl Instances {
         let subscription_id = subscription_id(&metrics, interval_ms, id);
         Instance {
             attributes,
-            granted: Granted { subscription_id, metrics, interval_ms },
+            granted: GrantedSubscription { subscription_id, metrics, interval_ms },
             version: self.version,
             last_get_ms: 0,
             last_push_ms: 0,
@@ -213,7 +213,7 @@ impl Instances {
 }
 
 impl Instance {
-    fn judge(&mut self, push: &Push, now_ms: WallMillis) -> Result<(), ErrorCode> {
+    fn validate_push(&mut self, push: &Push, now_ms: WallMillis) -> Result<(), ErrorCode> {
         if self.terminating {
             return Err(ErrorCode::InvalidRequest);
         }
@@ -396,7 +396,7 @@ mod tests {
         assert!(instances.knows(KafkaUuid(4)), "another connection of it");
         instances.disconnected(KafkaUuid(4), 1);
         assert!(!instances.knows(KafkaUuid(4)));
-        instances.expire(NOW + KNOWN_MS);
+        instances.expire(NOW + INSTANCE_TTL_MS);
         assert_eq!((instances.len(), instances.by_use.len(), instances.by_expiry.len()), (0, 0, 0));
     }
 }

@@ -25,9 +25,9 @@ use ottla_metadata::Settings;
 use ottla_records::{Codec, decompress};
 use ottla_security::acl::java_address;
 
-pub use instances::Granted;
+pub use instances::GrantedSubscription;
 use instances::Instances;
-use pushed::Pushed;
+use pushed::PushedMetrics;
 
 /// The maximum size of a decompressed payload, which bounds what a hostile push can make the broker read.
 const DECODED_BYTES_MAX: usize = 16 << 20;
@@ -42,7 +42,7 @@ pub struct Telemetry {
 #[derive(Default)]
 struct TelemetryState {
     instances: Instances,
-    pushed: Pushed,
+    pushed: PushedMetrics,
 }
 
 /// Counters since startup.
@@ -79,7 +79,12 @@ pub struct Push {
 
 impl Telemetry {
     /// The subscription of a client. Fails with `ThrottlingQuotaExceeded` if the request comes too early.
-    pub fn subscribe(&self, settings: &Settings, client: &Client, now_ms: WallMillis) -> Result<Granted, ErrorCode> {
+    pub fn subscribe(
+        &self,
+        settings: &Settings,
+        client: &Client,
+        now_ms: WallMillis,
+    ) -> Result<GrantedSubscription, ErrorCode> {
         let granted = self.state.lock().instances.subscribe(settings, client, now_ms);
         self.count(granted.as_ref().err());
         granted
@@ -162,19 +167,23 @@ fn read(codec: i8, payload: &Bytes) -> Result<Vec<otlp::Point>, &'static str> {
 
 /// A guard that keeps a client instance registered while its connection is open. The connection drops it when it
 /// closes.
-pub struct Presence {
+pub struct ClientInstanceGuard {
     telemetry: Arc<Telemetry>,
     pub instance: KafkaUuid,
     connection: u64,
 }
 
-impl Presence {
-    pub fn new(telemetry: &Arc<Telemetry>, client: &Client) -> Presence {
-        Presence { telemetry: Arc::clone(telemetry), instance: client.instance, connection: client.connection }
+impl ClientInstanceGuard {
+    pub fn new(telemetry: &Arc<Telemetry>, client: &Client) -> ClientInstanceGuard {
+        ClientInstanceGuard {
+            telemetry: Arc::clone(telemetry),
+            instance: client.instance,
+            connection: client.connection,
+        }
     }
 }
 
-impl Drop for Presence {
+impl Drop for ClientInstanceGuard {
     fn drop(&mut self) {
         self.telemetry.disconnected(self.instance, self.connection);
     }

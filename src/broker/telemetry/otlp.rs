@@ -40,7 +40,7 @@ const DELTA: i32 = 1;
 
 /// The metric type of a data point.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Nature {
+pub(super) enum OtlpMetricKind {
     Gauge,
     /// A total. With `delta`, it covers only the time since the last push.
     Sum {
@@ -53,7 +53,7 @@ pub(super) enum Nature {
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct Point {
     pub name: String,
-    pub nature: Nature,
+    pub metric_kind: OtlpMetricKind,
     /// In the order in which they were received.
     pub labels: Vec<(String, String)>,
     pub value: f64,
@@ -152,20 +152,20 @@ fn read_metric(metric: Bytes, points: &mut Vec<Point>) -> Option<()> {
     let OtlpMetric { name, gauge, sum, histogram } = OtlpMetric::decode(metric).ok()?;
     let total = |data: &Bytes, is_histogram: bool| {
         let OtlpAggregation { aggregation_temporality, is_monotonic } = OtlpAggregation::decode(data.clone()).ok()?;
-        Some(Nature::Sum { delta: aggregation_temporality == DELTA, monotonic: is_monotonic || is_histogram })
+        Some(OtlpMetricKind::Sum { delta: aggregation_temporality == DELTA, monotonic: is_monotonic || is_histogram })
     };
-    let mut reader = MetricReader { name: text(&name)?, nature: Nature::Gauge, points };
+    let mut reader = MetricReader { name: text(&name)?, metric_kind: OtlpMetricKind::Gauge, points };
     for_each(gauge, field::DATA_POINTS, |point| reader.read_number(point))?;
-    reader.nature = total(&sum, false)?;
+    reader.metric_kind = total(&sum, false)?;
     for_each(sum, field::DATA_POINTS, |point| reader.read_number(point))?;
-    reader.nature = total(&histogram, true)?;
+    reader.metric_kind = total(&histogram, true)?;
     for_each(histogram, field::DATA_POINTS, |point| reader.read_histogram(point))
 }
 
 /// Reads the points of one metric.
 struct MetricReader<'a> {
     name: String,
-    nature: Nature,
+    metric_kind: OtlpMetricKind,
     points: &'a mut Vec<Point>,
 }
 
@@ -202,7 +202,12 @@ impl MetricReader<'_> {
 
     fn push(&mut self, ending: &str, labels: Vec<(String, String)>, value: f64) {
         if self.points.len() < POINTS_MAX {
-            self.points.push(Point { name: format!("{}{ending}", self.name), nature: self.nature, labels, value });
+            self.points.push(Point {
+                name: format!("{}{ending}", self.name),
+                metric_kind: self.metric_kind,
+                labels,
+                value,
+            });
         }
     }
 }
@@ -276,7 +281,7 @@ pub(super) mod tests {
         out
     }
 
-    fn eight(field: u64, bits: u64) -> Vec<u8> {
+    fn fixed64_field(field: u64, bits: u64) -> Vec<u8> {
         let mut out = Vec::new();
         put_varint(field << 3 | 1, &mut out);
         out.extend_from_slice(&bits.to_le_bytes());
@@ -301,12 +306,12 @@ pub(super) mod tests {
 
     /// A push with one delta sum of 5 and one gauge of 1.5.
     pub(crate) fn sample() -> Vec<u8> {
-        let point = [label(7, "node", "1"), eight(6, 5)].concat();
+        let point = [label(7, "node", "1"), fixed64_field(6, 5)].concat();
         let sum = [
             message(1, b"org.apache.kafka.a.total"),
             message(7, &[message(1, &point), flag(2, 1), flag(3, 1)].concat()),
         ];
-        let gauge = [message(1, b"org.apache.kafka.b"), message(5, &message(1, &eight(4, 1.5f64.to_bits())))];
+        let gauge = [message(1, b"org.apache.kafka.b"), message(5, &message(1, &fixed64_field(4, 1.5f64.to_bits())))];
         push(&[sum.concat(), gauge.concat()])
     }
 
@@ -314,10 +319,10 @@ pub(super) mod tests {
     fn sums_and_gauges() {
         let points = read(&sample()).unwrap();
         let labels = vec![("node".to_owned(), "1".to_owned())];
-        let sum = Nature::Sum { delta: true, monotonic: true };
+        let sum = OtlpMetricKind::Sum { delta: true, monotonic: true };
         let expected = [
-            Point { name: "org.apache.kafka.a.total".into(), nature: sum, labels, value: 5.0 },
-            Point { name: "org.apache.kafka.b".into(), nature: Nature::Gauge, labels: vec![], value: 1.5 },
+            Point { name: "org.apache.kafka.a.total".into(), metric_kind: sum, labels, value: 5.0 },
+            Point { name: "org.apache.kafka.b".into(), metric_kind: OtlpMetricKind::Gauge, labels: vec![], value: 1.5 },
         ];
         assert_eq!(points, expected);
     }
@@ -326,7 +331,8 @@ pub(super) mod tests {
     fn histograms_become_totals() {
         let counts: Vec<u8> = [1u64, 2, 3].iter().flat_map(|count| count.to_le_bytes()).collect();
         let bounds: Vec<u8> = [0.5f64, 2.0].iter().flat_map(|bound| bound.to_le_bytes()).collect();
-        let point = [eight(4, 6), eight(5, 9.5f64.to_bits()), message(6, &counts), message(7, &bounds)].concat();
+        let point = [fixed64_field(4, 6), fixed64_field(5, 9.5f64.to_bits()), message(6, &counts), message(7, &bounds)]
+            .concat();
         let metric = [message(1, b"h"), message(9, &[message(1, &point), flag(2, 2)].concat())].concat();
         let points = read(&push(&[metric])).unwrap();
         let shown: Vec<String> = points
@@ -340,7 +346,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn what_is_no_message_is_refused() {
+    fn malformed_message_is_rejected() {
         assert_eq!(read(&[]), Some(vec![]));
         for broken in [&[0x0a, 0xff][..], &[0x0a, 5, 1], &[0x0b], &[0x00, 0x00], &[0x80; 12]] {
             assert_eq!(read(broken), None, "{broken:?}");
@@ -348,13 +354,13 @@ pub(super) mod tests {
         let mut cut = sample();
         cut.truncate(cut.len() - 1);
         assert_eq!(read(&cut), None);
-        let unknown = [push(&[]), flag(99, 1), eight(98, 0)].concat();
+        let unknown = [push(&[]), flag(99, 1), fixed64_field(98, 0)].concat();
         assert_eq!(read(&unknown), Some(vec![]), "fields of a later version are skipped");
     }
 
     #[test]
-    fn what_is_kept_is_bounded() {
-        let point = message(1, &[label(7, "k", "v").repeat(40), eight(6, 1)].concat());
+    fn retained_data_is_bounded() {
+        let point = message(1, &[label(7, "k", "v").repeat(40), fixed64_field(6, 1)].concat());
         let many: Vec<u8> = std::iter::repeat_n(point, POINTS_MAX + 5).flatten().collect();
         let points = read(&push(&[[message(1, "n".repeat(999).as_bytes()), message(5, &many)].concat()])).unwrap();
         assert_eq!(
@@ -366,8 +372,8 @@ pub(super) mod tests {
     #[test]
     fn attributes_of_every_type_become_labels() {
         let attribute = |value: Vec<u8>| message(7, &[message(1, b"k"), message(2, &value)].concat());
-        let values = [flag(2, 1), flag(3, -2i64 as u64), eight(4, 0.5f64.to_bits()), message(5, &[])];
-        let point = [values.map(attribute).concat(), eight(6, 1)].concat();
+        let values = [flag(2, 1), flag(3, -2i64 as u64), fixed64_field(4, 0.5f64.to_bits()), message(5, &[])];
+        let point = [values.map(attribute).concat(), fixed64_field(6, 1)].concat();
         let points = read(&push(&[message(5, &message(1, &point))])).unwrap();
         let shown: Vec<&str> = points[0].labels.iter().map(|(_, value)| value.as_str()).collect();
         assert_eq!(shown, ["true", "-2", "0.5", ""]);

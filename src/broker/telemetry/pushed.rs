@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use super::Client;
-use super::otlp::{Nature, Point};
+use super::otlp::{OtlpMetricKind, Point};
 use ottla_base::ids::{KafkaUuid, WallMillis};
 use ottla_metrics::MetricKind;
 
@@ -33,18 +33,18 @@ type Series = (String, String);
 type Line<'a> = (&'a str, f64);
 
 #[derive(Default)]
-pub(super) struct Pushed {
-    clients: BTreeMap<KafkaUuid, Values>,
+pub(super) struct PushedMetrics {
+    clients: BTreeMap<KafkaUuid, PushedValues>,
     series: usize,
     dropped: u64,
 }
 
-struct Values {
+struct PushedValues {
     expires_ms: WallMillis,
     series: BTreeMap<Series, (MetricKind, f64)>,
 }
 
-impl Pushed {
+impl PushedMetrics {
     pub fn series(&self) -> usize {
         self.series
     }
@@ -58,17 +58,17 @@ impl Pushed {
         if points.is_empty() && !self.clients.contains_key(&client.instance) {
             return;
         }
-        let own = Values { expires_ms, series: BTreeMap::new() };
+        let own = PushedValues { expires_ms, series: BTreeMap::new() };
         let values = self.clients.entry(client.instance).or_insert(own);
         values.expires_ms = expires_ms;
         for point in points {
             let place = (name(&point.name), labels(client, &point.labels));
-            let kind = match point.nature {
-                Nature::Sum { monotonic: true, .. } => MetricKind::Counter,
-                Nature::Sum { .. } | Nature::Gauge => MetricKind::Gauge,
+            let kind = match point.metric_kind {
+                OtlpMetricKind::Sum { monotonic: true, .. } => MetricKind::Counter,
+                OtlpMetricKind::Sum { .. } | OtlpMetricKind::Gauge => MetricKind::Gauge,
             };
             if let Some((known, value)) = values.series.get_mut(&place) {
-                let adds = matches!(point.nature, Nature::Sum { delta: true, .. });
+                let adds = matches!(point.metric_kind, OtlpMetricKind::Sum { delta: true, .. });
                 *value = if adds { *value + point.value } else { point.value };
                 *known = kind;
             } else if values.series.len() < SERIES_PER_CLIENT_MAX && self.series < SERIES_MAX {
@@ -172,7 +172,7 @@ mod tests {
 
     #[test]
     fn totals_add_up_and_labels_are_quoted() {
-        let mut pushed = Pushed::default();
+        let mut pushed = PushedMetrics::default();
         let odd = client(1, "a\"b\\\n");
         pushed.absorb(&odd, sample(), 0, 100);
         pushed.absorb(&odd, sample(), 1, 100);
@@ -190,7 +190,7 @@ mod tests {
 
     #[test]
     fn silent_clients_go() {
-        let mut pushed = Pushed::default();
+        let mut pushed = PushedMetrics::default();
         pushed.absorb(&client(1, "a"), sample(), 0, 100);
         pushed.absorb(&client(2, "b"), sample(), 50, 150);
         pushed.expire(100);
@@ -201,8 +201,9 @@ mod tests {
 
     #[test]
     fn series_are_bounded() {
-        let mut pushed = Pushed::default();
-        let point = |n: usize| Point { name: format!("m.{n}"), nature: Nature::Gauge, labels: vec![], value: 1.0 };
+        let mut pushed = PushedMetrics::default();
+        let point =
+            |n: usize| Point { name: format!("m.{n}"), metric_kind: OtlpMetricKind::Gauge, labels: vec![], value: 1.0 };
         for id in 0..60 {
             pushed.absorb(&client(id, "a"), (0..SERIES_PER_CLIENT_MAX + 1).map(point).collect(), 0, 100);
         }

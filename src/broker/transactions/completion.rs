@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use super::{TransactionManager, partitions_of, push_partition};
-use ottla_base::env::{BoxFuture, SupervisedProgress, spawn_vital};
+use ottla_base::env::{BoxFuture, SupervisedProgress, spawn_critical};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, LeaderEpoch, PartitionIndex};
 use ottla_base::sabotage;
@@ -43,7 +43,8 @@ impl TransactionManager {
     /// Reports that this broker now leads a partition of `__transaction_state` in this epoch, or no longer leads it.
     pub fn leadership_changed(self: &Arc<Self>, shard: PartitionIndex, epoch: Option<LeaderEpoch>) {
         let task = epoch.map(|epoch| {
-            spawn_vital(&self.env, "transaction completion", Arc::clone(self).complete_all(shard, epoch)).abort_handle()
+            spawn_critical(&self.env, "transaction completion", Arc::clone(self).complete_all(shard, epoch))
+                .abort_handle()
         });
         let mut completing = self.completing.lock();
         let before = match task {
@@ -152,7 +153,7 @@ impl TransactionManager {
             }
         }
         let written = by_leader.into_iter().map(|(leader, topics)| async move {
-            let codes = self.write_at(leader, marker, &topics).await;
+            let codes = self.write_at_leader(leader, marker, &topics).await;
             (topics, codes)
         });
         for (topics, codes) in join_all(written).await {

@@ -25,7 +25,7 @@ const VERSION: i16 = 2;
 
 impl TransactionManager {
     /// Requests that the leader of these partitions write a marker. Returns one code for each partition, in order.
-    pub(super) async fn write_at(
+    pub(super) async fn write_at_leader(
         &self,
         leader: BrokerId,
         marker: TransactionMarker,

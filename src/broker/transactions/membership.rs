@@ -24,7 +24,7 @@ use ottla_client::{ClientError, CoordinatorType, Destination, RetryPolicy};
 use ottla_coordinator::transaction::{
     AddPartitions, EPOCH_PER_TRANSACTION, TransactionTopic, TransactionalId, VerifyPartitions,
 };
-use ottla_partitions::{Partition, Verified};
+use ottla_partitions::{Partition, TxnVerificationState};
 
 /// The API version used between brokers. Its errors can indicate that the transaction is abortable.
 const VERSION: i16 = 5;
@@ -33,7 +33,7 @@ const BACKOFF_MIN: Duration = Duration::from_millis(1);
 
 /// A request to verify or add partitions of one transaction.
 #[derive(Clone, Debug)]
-pub struct MembershipQuery {
+pub struct TxnPartitionsQuery {
     pub id: TransactionalId,
     pub producer: ProducerIdentity,
     pub topics: Vec<TransactionTopic>,
@@ -81,23 +81,25 @@ impl TransactionManager {
         &self,
         client: &TransactionClient,
         writes: &[(Arc<Partition>, i32)],
-    ) -> Vec<Result<Verified, ErrorCode>> {
+    ) -> Vec<Result<TxnVerificationState, ErrorCode>> {
         if !client.adds && !self.config.load().broker().transaction_partition_verification_enable {
-            return vec![Ok(Verified::Unchecked); writes.len()];
+            return vec![Ok(TxnVerificationState::Unchecked); writes.len()];
         }
         let begin = |(partition, sequence): &(Arc<Partition>, i32)| {
             partition.begin_verification(client.producer, *sequence, client.adds)
         };
         let mut verified: Vec<_> = writes.iter().map(begin).collect();
         let mut topics = Vec::new();
-        let requested = verified.iter().zip(writes).filter(|(begun, _)| matches!(begun, Ok(Verified::By(_))));
+        let requested =
+            verified.iter().zip(writes).filter(|(begun, _)| matches!(begun, Ok(TxnVerificationState::By(_))));
         requested.for_each(|(_, (partition, _))| push_partition(&mut topics, partition.topic(), partition.index()));
         if topics.is_empty() {
             return verified;
         }
-        let request = MembershipQuery { id: client.id.clone(), producer: client.producer, topics, adds: client.adds };
+        let request =
+            TxnPartitionsQuery { id: client.id.clone(), producer: client.producer, topics, adds: client.adds };
         let mut codes = self.query_coordinator(request).await.into_iter();
-        for begun in verified.iter_mut().filter(|begun| matches!(begun, Ok(Verified::By(_)))) {
+        for begun in verified.iter_mut().filter(|begun| matches!(begun, Ok(TxnVerificationState::By(_)))) {
             match codes.next() {
                 Some(ErrorCode::None) => {}
                 code => {
@@ -111,7 +113,7 @@ impl TransactionManager {
 
     /// Queries the coordinator of a transaction, on this broker or on another. Returns one code for each partition, in
     /// order.
-    async fn query_coordinator(&self, request: MembershipQuery) -> Vec<ErrorCode> {
+    async fn query_coordinator(&self, request: TxnPartitionsQuery) -> Vec<ErrorCode> {
         let retries = {
             let config = self.config.load();
             RetryPolicy {
@@ -138,8 +140,8 @@ impl TransactionManager {
     }
 
     /// Handles a membership request for a transaction that this broker coordinates.
-    pub async fn answer(&self, request: MembershipQuery) -> Vec<ErrorCode> {
-        let MembershipQuery { id, producer, topics, adds } = request;
+    pub async fn answer(&self, request: TxnPartitionsQuery) -> Vec<ErrorCode> {
+        let TxnPartitionsQuery { id, producer, topics, adds } = request;
         let count = partitions_of(&topics).count();
         if adds {
             let add = AddPartitions { id: id.clone(), producer, topics, client_version: EPOCH_PER_TRANSACTION };
@@ -153,7 +155,7 @@ impl TransactionManager {
         }
     }
 
-    async fn query_broker(&self, broker: BrokerId, query: &MembershipQuery) -> Result<Vec<ErrorCode>, ErrorCode> {
+    async fn query_broker(&self, broker: BrokerId, query: &TxnPartitionsQuery) -> Result<Vec<ErrorCode>, ErrorCode> {
         let topic = |topic: &TransactionTopic| {
             let name = topic_name(&topic.topic);
             AddPartitionsToTxnTopic::default().with_name(name).with_partitions(topic.partitions.clone())

@@ -23,7 +23,7 @@ use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 
-pub use self::membership::{MembershipQuery, TransactionClient};
+pub use self::membership::{TransactionClient, TxnPartitionsQuery};
 use crate::handles::BrokerHandles;
 use crate::producer_ids::ProducerIds;
 use ottla_base::env::Env;

@@ -10,14 +10,14 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{check_topic_name, java_string_hash};
 use ottla_base::phrases::printable;
 use ottla_client::{
-    ConfigChange, ConfigDescription, ConfigResource, ConfigValue, KafkaClient, QuotaKind, QuotaOwner, QuotaRates,
-    UserChange,
+    ClientQuotaEntity, ConfigChange, ConfigDescription, ConfigResource, ConfigValue, KafkaClient, QuotaEntityType,
+    QuotaRates, UserChange,
 };
 use ottla_security::Secret;
 use ottla_security::scram::{ITERATIONS_MIN, ScramMechanism};
 use ottla_tools::change_warnings::PlannedChange;
 
-const TOPICS_A_REQUEST: usize = 1000;
+const TOPICS_PER_REQUEST: usize = 1000;
 
 pub(super) async fn describe(client: &KafkaClient, entity: &ConfigEntity, all: bool) -> Result<(), String> {
     let kind = entity[0].0;
@@ -38,7 +38,7 @@ pub(super) async fn describe(client: &KafkaClient, entity: &ConfigEntity, all: b
         _ => format!("{} configs for {} {name} are:", if all { "All" } else { "Dynamic" }, kind.singular()),
     };
     if kind == ConfigEntityType::Topics && name.is_none() {
-        for names in names.chunks(TOPICS_A_REQUEST) {
+        for names in names.chunks(TOPICS_PER_REQUEST) {
             for (topic, configs) in client.describe_topic_configs(names).await? {
                 say(&heading(&topic));
                 print_configs(&ConfigResource::Topic(topic), &configs, all);
@@ -117,7 +117,7 @@ fn print_configs(of: &ConfigResource, configs: &[ConfigDescription], all: bool) 
 }
 
 async fn describe_clients(client: &KafkaClient, entity: &ConfigEntity) -> Result<(), String> {
-    let is_named = |owner: &QuotaOwner| {
+    let is_named = |owner: &ClientQuotaEntity| {
         owner.0.len() == entity.len()
             && entity.iter().all(|(kind, wanted)| {
                 let name = kind.quota_kind().and_then(|kind| owner.0.get(&kind));
@@ -140,9 +140,9 @@ async fn describe_clients(client: &KafkaClient, entity: &ConfigEntity) -> Result
     Ok(())
 }
 
-fn quota_line(owner: &QuotaOwner, limits: &QuotaRates) -> String {
+fn quota_line(owner: &ClientQuotaEntity, limits: &QuotaRates) -> String {
     let parts = owner.0.iter().map(|(kind, name)| {
-        let kind = if *kind == QuotaKind::User { "user-principal" } else { kind.name() };
+        let kind = if *kind == QuotaEntityType::User { "user-principal" } else { kind.name() };
         name.as_ref().map_or_else(|| format!("the default {kind}"), |name| format!("{kind} '{name}'"))
     });
     // Reproduce the iteration order of Java's hash map, whose load factor is at most 0.75.
@@ -158,7 +158,7 @@ fn quota_line(owner: &QuotaOwner, limits: &QuotaRates) -> String {
 
 async fn alter_quotas(client: &KafkaClient, entity: &ConfigEntity, changes: &[ConfigChange]) -> Result<(), String> {
     let parts = entity.iter().filter_map(|(kind, name)| Some((kind.quota_kind()?, named(name.as_ref()?))));
-    let owner = QuotaOwner(parts.collect());
+    let owner = ClientQuotaEntity(parts.collect());
     let limits = changes.iter().map(|change| quota_change(&owner, change)).collect::<Result<Vec<_>, _>>()?;
     let before = client.describe_quotas().await?.remove(&owner).unwrap_or_default();
     if let Some((key, _)) = limits.iter().find(|(key, limit)| limit.is_none() && !before.contains_key(*key)) {

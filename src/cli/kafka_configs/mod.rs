@@ -14,7 +14,7 @@ use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Args, Command, FromArgMatches, 
 use super::client::{connect_with, run_command};
 use super::read_text;
 use ottla_base::ids::BrokerId;
-use ottla_client::{ConfigChange, ConfigResource, QuotaKind};
+use ottla_client::{ConfigChange, ConfigResource, QuotaEntityType};
 use ottla_config::parse_properties;
 
 /// Describe and alter settings, quotas and SCRAM credentials, like kafka-configs.sh.
@@ -222,11 +222,11 @@ impl ConfigEntityType {
         self.plural().trim_end_matches('s').to_owned()
     }
 
-    fn quota_kind(self) -> Option<QuotaKind> {
+    fn quota_kind(self) -> Option<QuotaEntityType> {
         match self {
-            ConfigEntityType::Users => Some(QuotaKind::User),
-            ConfigEntityType::Clients => Some(QuotaKind::ClientId),
-            ConfigEntityType::Ips => Some(QuotaKind::Ip),
+            ConfigEntityType::Users => Some(QuotaEntityType::User),
+            ConfigEntityType::Clients => Some(QuotaEntityType::ClientId),
+            ConfigEntityType::Ips => Some(QuotaEntityType::Ip),
             _ => None,
         }
     }

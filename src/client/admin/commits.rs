@@ -9,10 +9,10 @@ use futures_util::future::join_all;
 use kafka_protocol::messages::{ApiKey, OffsetFetchRequest, OffsetFetchResponse};
 
 use super::group_offsets::coordinator;
-use super::groups::{GroupFamily, GroupListing};
+use super::groups::{GroupListing, ListedGroupType};
 use crate::client::KafkaClient;
 use crate::error::{ClientError, Refusal};
-use crate::fetcher::{LATEST, Visible};
+use crate::fetcher::{IsolationLevel, LATEST};
 use crate::leaders::PartitionName;
 use crate::retry::is_retriable;
 use crate::routes::Destination;
@@ -20,7 +20,7 @@ use crate::text::text;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::Offset;
 
-const GROUPS_AT_ONCE: usize = 64;
+const CONCURRENT_GROUPS_MAX: usize = 64;
 
 /// A group's committed offset for a partition. For a share group, this is the offset at which the group resumes.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -48,10 +48,10 @@ pub async fn share_positions(
     client: &KafkaClient,
     group: &GroupListing,
 ) -> Result<BTreeMap<PartitionName, SharePosition>, ClientError> {
-    debug_assert!(group.family == GroupFamily::Share);
+    debug_assert!(group.family == ListedGroupType::Share);
     let times = client.offsets_of_group(group).await?.into_keys().map(|name| (name, LATEST)).collect();
     // Read the end offsets first, so that a lag of 0 covers everything below them.
-    let mut ends = client.offsets_at(&times, Visible::Everything).await;
+    let mut ends = client.offsets_at(&times, IsolationLevel::Everything).await;
     let mut positions = BTreeMap::new();
     for (name, kept) in client.offsets_of_group(group).await? {
         let end = ends.remove(&name).transpose()?.map_or(kept.offset, |end| end.max(kept.offset));
@@ -74,7 +74,7 @@ impl KafkaClient {
         stable: &BTreeSet<String>,
     ) -> Vec<Result<StoredCommits, ClientError>> {
         let mut found = Vec::with_capacity(groups.len());
-        for groups in groups.chunks(GROUPS_AT_ONCE) {
+        for groups in groups.chunks(CONCURRENT_GROUPS_MAX) {
             let requested: Vec<_> = groups.iter().map(|group| self.commits_of(group, stable)).collect();
             found.extend(join_all(requested).await);
         }
@@ -82,7 +82,7 @@ impl KafkaClient {
     }
 
     async fn commits_of(&self, group: &GroupListing, stable: &BTreeSet<String>) -> Result<StoredCommits, ClientError> {
-        if group.family == GroupFamily::Share {
+        if group.family == ListedGroupType::Share {
             let positions = Box::pin(share_positions(self, group)).await?.into_iter();
             let commit = |offset| StoredCommit { offset, ..StoredCommit::default() };
             return Ok(positions.map(|(name, position)| (name, commit(position.start))).collect());

@@ -14,10 +14,10 @@ use crate::routes::Destination;
 use crate::text::text;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
-use ottla_base::phrases::{byte_size, time_span};
+use ottla_base::phrases::{byte_size, format_duration};
 
 /// Resources per request, because brokers limit the response size.
-const RESOURCES_A_REQUEST: usize = 500;
+const RESOURCES_PER_REQUEST: usize = 500;
 
 /// A resource that has settings.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -126,7 +126,7 @@ impl KafkaClient {
         resources: &[ConfigResource],
     ) -> Result<Vec<Result<Vec<ConfigDescription>, Refusal>>, ClientError> {
         let mut found = Vec::with_capacity(resources.len());
-        for resources in resources.chunks(RESOURCES_A_REQUEST) {
+        for resources in resources.chunks(RESOURCES_PER_REQUEST) {
             let response = self.call(Destination::Any, 1..=4, &describe_request(resources), Ok).await?;
             let results = response.results.into_iter().map(|it| ((it.resource_type, it.resource_name.to_string()), it));
             let mut results: BTreeMap<_, _> = results.collect();
@@ -263,7 +263,7 @@ impl ConfigValue {
         match (self.name.rsplit('.').next()?, number) {
             (_, i64::MAX) => Some("no limit".into()),
             (_, -1) if self.name.contains("retention") => Some("no limit".into()),
-            ("ms", 1000..) => Some(time_span(number)),
+            ("ms", 1000..) => Some(format_duration(number)),
             ("bytes", 1024..) => Some(byte_size(number.unsigned_abs())),
             _ => None,
         }

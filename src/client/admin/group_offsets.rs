@@ -18,7 +18,7 @@ use ottla_base::ids::Offset;
 
 /// A group's position in a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct KeptOffset {
+pub struct GroupPartitionOffset {
     /// The committed offset, or the start offset of a share group.
     pub offset: Offset,
     pub leader_epoch: Option<i32>,
@@ -36,11 +36,18 @@ impl KafkaClient {
     }
 
     /// As [`KafkaClient::group_offsets`], with the leader epochs.
-    pub async fn committed_offsets(&self, group: &str) -> Result<BTreeMap<PartitionName, KeptOffset>, ClientError> {
+    pub async fn committed_offsets(
+        &self,
+        group: &str,
+    ) -> Result<BTreeMap<PartitionName, GroupPartitionOffset>, ClientError> {
         let request = OffsetFetchRequest::default().with_group_id(text(group).into()).with_topics(None);
         // Since version 8, the request takes a list of groups.
         let commits = self.call(coordinator(group), 2..=7, &request, |response| stored_commits(group, &response));
-        let kept = |it: StoredCommit| KeptOffset { offset: it.offset, leader_epoch: it.leader_epoch, share_lag: None };
+        let kept = |it: StoredCommit| GroupPartitionOffset {
+            offset: it.offset,
+            leader_epoch: it.leader_epoch,
+            share_lag: None,
+        };
         Ok(commits.await?.into_iter().map(|(name, commit)| (name, kept(commit))).collect())
     }
 

@@ -21,7 +21,7 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, TOPIC_NAME_LENGTH_MAX};
 use ottla_wire::primitives::Cursor;
 
-const GROUPS_A_REQUEST: usize = 500;
+const GROUPS_PER_REQUEST: usize = 500;
 /// The protocol type of consumers.
 const CONSUMER: &str = "consumer";
 /// The errors that a client gets for a group that it may not describe.
@@ -30,7 +30,7 @@ const DENIALS: &[ErrorCode] = &[ErrorCode::GroupAuthorizationFailed, ErrorCode::
 /// The group type, which is the protocol by which members get their assignments.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum GroupFamily {
+pub enum ListedGroupType {
     /// JoinGroup and SyncGroup: consumers, the workers of Kafka Connect, and others.
     Classic,
     /// KIP-848.
@@ -48,7 +48,7 @@ pub struct GroupListing {
     pub coordinator: BrokerId,
     /// Such as `consumer`, `connect` or `share`; empty for a group that has only committed offsets.
     pub protocol_type: String,
-    pub family: GroupFamily,
+    pub family: ListedGroupType,
 }
 
 /// A group with its members.
@@ -108,9 +108,9 @@ impl KafkaClient {
             if let Some(group) = self.describe_at(coordinator, &[id], &[]).await?.pop() {
                 return Ok(Some(group));
             }
-            match unless_unserved(self.describe_share_group(coordinator, id).await)? {
+            match unless_unsupported(self.describe_share_group(coordinator, id).await)? {
                 Some(group) => Ok(Some(group)),
-                None => unless_unserved(self.describe_streams_group(coordinator, id).await),
+                None => unless_unsupported(self.describe_streams_group(coordinator, id).await),
             }
         });
         described.await
@@ -125,7 +125,7 @@ impl KafkaClient {
         }
         let mut described = Vec::with_capacity(groups.len());
         for (coordinator, ids) in &by_coordinator {
-            for ids in ids.chunks(GROUPS_A_REQUEST) {
+            for ids in ids.chunks(GROUPS_PER_REQUEST) {
                 match self.describe_at(*coordinator, ids, DENIALS).await {
                     Ok(found) => described.extend(found),
                     // Some of the groups have moved to another coordinator since they were listed.
@@ -162,7 +162,7 @@ impl KafkaClient {
             for group in listed.await? {
                 let id = group.group_id.to_string();
                 let protocol_type = group.protocol_type.to_string();
-                let family = GroupFamily::named(&group.group_type).unwrap_or(GroupFamily::Classic);
+                let family = ListedGroupType::named(&group.group_type).unwrap_or(ListedGroupType::Classic);
                 let state = if group.group_state.is_empty() { "Unknown" } else { &group.group_state }.to_owned();
                 groups.insert(id.clone(), (GroupListing { id, coordinator: broker.id, protocol_type, family }, state));
             }
@@ -205,7 +205,7 @@ impl KafkaClient {
                 match ErrorCode::from_code(group.error_code) {
                     ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion => others.push(group.group_id),
                     _ if is_visible(group.error_code, &group.group_id, hidden)? => {
-                        described.push(modern_group(&group, coordinator));
+                        described.push(consumer_protocol_group(&group, coordinator));
                     }
                     _ => {}
                 }
@@ -233,8 +233,8 @@ impl KafkaClient {
     }
 }
 
-impl GroupFamily {
-    pub const ALL: [GroupFamily; 4] = [Self::Classic, Self::Consumer, Self::Share, Self::Streams];
+impl ListedGroupType {
+    pub const ALL: [ListedGroupType; 4] = [Self::Classic, Self::Consumer, Self::Share, Self::Streams];
 
     /// Kafka's name for the group type, in lowercase.
     pub fn name(self) -> &'static str {
@@ -242,14 +242,14 @@ impl GroupFamily {
     }
 
     /// Parses the name of a group type, ignoring case.
-    pub fn named(name: &str) -> Option<GroupFamily> {
-        GroupFamily::ALL.into_iter().find(|family| family.name().eq_ignore_ascii_case(name))
+    pub fn named(name: &str) -> Option<ListedGroupType> {
+        ListedGroupType::ALL.into_iter().find(|family| family.name().eq_ignore_ascii_case(name))
     }
 }
 
 impl GroupListing {
     /// Creates the listing of a non-classic group, whose protocol type is the name of its group type.
-    pub(super) fn of(family: GroupFamily, id: &str, coordinator: BrokerId) -> GroupListing {
+    pub(super) fn of(family: ListedGroupType, id: &str, coordinator: BrokerId) -> GroupListing {
         GroupListing { id: id.to_owned(), coordinator, protocol_type: family.name().to_owned(), family }
     }
 
@@ -261,7 +261,7 @@ impl GroupListing {
 
 /// Maps two errors to `None`: a broker has no groups of a type that it does not support, and it reports "not found" for
 /// a group of another type.
-fn unless_unserved(described: Result<GroupMembership, ClientError>) -> Result<Option<GroupMembership>, ClientError> {
+fn unless_unsupported(described: Result<GroupMembership, ClientError>) -> Result<Option<GroupMembership>, ClientError> {
     match described {
         Err(error) if matches!(error.code(), ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion) => Ok(None),
         described => described.map(Some),
@@ -276,8 +276,8 @@ fn is_visible(code: i16, group: &str, hidden: &[ErrorCode]) -> Result<bool, Refu
     Refusal::check(code, format_args!("group {group}")).map(|()| true)
 }
 
-fn modern_group(group: &modern::DescribedGroup, coordinator: BrokerId) -> GroupMembership {
-    const MODERN_MEMBER: i8 = 1;
+fn consumer_protocol_group(group: &modern::DescribedGroup, coordinator: BrokerId) -> GroupMembership {
+    const CONSUMER_MEMBER_TYPE: i8 = 1;
     let partitions = |assignment: &modern::Assignment| {
         let topics = assignment.topic_partitions.iter();
         topics.flat_map(|topic| partitions_of(&topic.topic_name, &topic.partitions)).collect()
@@ -287,13 +287,13 @@ fn modern_group(group: &modern::DescribedGroup, coordinator: BrokerId) -> GroupM
         instance_id: member.instance_id.as_deref().map(str::to_owned),
         client_id: member.client_id.to_string(),
         client_host: member.client_host.to_string(),
-        is_classic: member.member_type != MODERN_MEMBER,
+        is_classic: member.member_type != CONSUMER_MEMBER_TYPE,
         epoch: Some(member.member_epoch),
         assignment: partitions(&member.assignment),
         target: partitions(&member.target_assignment),
     });
     GroupMembership {
-        listing: GroupListing::of(GroupFamily::Consumer, &group.group_id, coordinator),
+        listing: GroupListing::of(ListedGroupType::Consumer, &group.group_id, coordinator),
         is_classic: false,
         state: group.group_state.to_string(),
         assignor: group.assignor_name.to_string(),
@@ -322,7 +322,7 @@ fn classic_group(group: &classic::DescribedGroup, coordinator: BrokerId) -> Grou
             id: group.group_id.to_string(),
             coordinator,
             protocol_type,
-            family: GroupFamily::Classic,
+            family: ListedGroupType::Classic,
         },
         is_classic: true,
         state: group.group_state.to_string(),

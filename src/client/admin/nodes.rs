@@ -17,7 +17,7 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, KafkaUuid};
 
 /// A member of Kafka's quorum fetches twice a second.
-const MEMBER_SILENCE_MS: i64 = 5000;
+const MEMBER_TIMEOUT_MS: i64 = 5000;
 
 /// The result of DescribeQuorum.
 #[derive(Clone, Default, Debug)]
@@ -47,7 +47,7 @@ impl KafkaClient {
             let end = replica.log_end_offset;
             let heard_ms = (fetched_ms >= 0).then(|| now_ms.saturating_sub(fetched_ms).max(0));
             let behind = (end >= 0).then(|| quorum.high_watermark.saturating_sub(end).max(0));
-            let responses = replica.replica_id == quorum.leader_id || heard_ms.is_some_and(|ms| ms < MEMBER_SILENCE_MS);
+            let responses = replica.replica_id == quorum.leader_id || heard_ms.is_some_and(|ms| ms < MEMBER_TIMEOUT_MS);
             QuorumMemberStatus {
                 node: replica.replica_id.0,
                 is_voter,

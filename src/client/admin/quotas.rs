@@ -14,7 +14,7 @@ use crate::text::text;
 
 /// The entity type by which a quota identifies clients.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum QuotaKind {
+pub enum QuotaEntityType {
     User,
     ClientId,
     Ip,
@@ -23,14 +23,14 @@ pub enum QuotaKind {
 /// The entity that quotas apply to: a user, a client ID, both, or an IP address. A name of `None` is the default
 /// entity, which covers all clients without a quota of their own.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
-pub struct QuotaOwner(pub BTreeMap<QuotaKind, Option<String>>);
+pub struct ClientQuotaEntity(pub BTreeMap<QuotaEntityType, Option<String>>);
 
 /// The limits that are set for one entity, by quota key.
 pub type QuotaRates = BTreeMap<String, f64>;
 
 impl KafkaClient {
     /// All quotas of the cluster.
-    pub async fn describe_quotas(&self) -> Result<BTreeMap<QuotaOwner, QuotaRates>, ClientError> {
+    pub async fn describe_quotas(&self) -> Result<BTreeMap<ClientQuotaEntity, QuotaRates>, ClientError> {
         let request = DescribeClientQuotasRequest::default();
         let described = self.call(Destination::Any, 0..=1, &request, |response| {
             Refusal::check_with(response.error_code, "quotas", response.error_message.as_ref())?;
@@ -40,7 +40,11 @@ impl KafkaClient {
     }
 
     /// Atomically sets the given limits and removes those that are `None`. Other limits are unchanged.
-    pub async fn alter_quotas(&self, owner: &QuotaOwner, changes: &[(&str, Option<f64>)]) -> Result<(), ClientError> {
+    pub async fn alter_quotas(
+        &self,
+        owner: &ClientQuotaEntity,
+        changes: &[(&str, Option<f64>)],
+    ) -> Result<(), ClientError> {
         let entity = owner.0.iter().map(|(kind, name)| {
             EntityData::default().with_entity_type(text(kind.name())).with_entity_name(name.as_deref().map(text))
         });
@@ -57,8 +61,8 @@ impl KafkaClient {
     }
 }
 
-impl QuotaKind {
-    pub const ALL: [QuotaKind; 3] = [QuotaKind::User, QuotaKind::ClientId, QuotaKind::Ip];
+impl QuotaEntityType {
+    pub const ALL: [QuotaEntityType; 3] = [QuotaEntityType::User, QuotaEntityType::ClientId, QuotaEntityType::Ip];
 
     /// The entity type as written in requests.
     pub fn name(self) -> &'static str {
@@ -71,10 +75,10 @@ impl QuotaKind {
     }
 }
 
-impl QuotaOwner {
+impl ClientQuotaEntity {
     /// The quota keys that are valid for this entity.
     pub fn keys(&self) -> &'static [&'static str] {
-        match self.0.contains_key(&QuotaKind::Ip) {
+        match self.0.contains_key(&QuotaEntityType::Ip) {
             true => &["connection_creation_rate"],
             false => &["producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate"],
         }
@@ -82,7 +86,7 @@ impl QuotaOwner {
 }
 
 /// Formats the entity as, for example, `user alice with the default client ID`.
-impl fmt::Display for QuotaOwner {
+impl fmt::Display for ClientQuotaEntity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let parts = self.0.iter().map(|(kind, name)| match name {
             Some(name) => format!("{} {name}", kind.noun()),
@@ -93,11 +97,11 @@ impl fmt::Display for QuotaOwner {
 }
 
 /// Returns `None` for an entity type that Kafka does not define.
-fn entry(found: &DescribedEntry) -> Option<(QuotaOwner, QuotaRates)> {
+fn entry(found: &DescribedEntry) -> Option<(ClientQuotaEntity, QuotaRates)> {
     let parts = found.entity.iter().map(|part| {
-        let kind = QuotaKind::ALL.into_iter().find(|kind| kind.name() == part.entity_type.as_str())?;
+        let kind = QuotaEntityType::ALL.into_iter().find(|kind| kind.name() == part.entity_type.as_str())?;
         Some((kind, part.entity_name.as_ref().map(|name| name.to_string())))
     });
     let limits = found.values.iter().map(|limit| (limit.key.to_string(), limit.value));
-    Some((QuotaOwner(parts.collect::<Option<_>>()?), limits.collect()))
+    Some((ClientQuotaEntity(parts.collect::<Option<_>>()?), limits.collect()))
 }

@@ -13,8 +13,8 @@ use kafka_protocol::messages::{
     ShareGroupDescribeRequest,
 };
 
-use super::group_offsets::{KeptOffset, PartitionCodes, coordinator, partition_codes};
-use super::groups::{GroupFamily, GroupListing, GroupMembership, MemberDescription, partitions_of, sorted};
+use super::group_offsets::{GroupPartitionOffset, PartitionCodes, coordinator, partition_codes};
+use super::groups::{GroupListing, GroupMembership, ListedGroupType, MemberDescription, partitions_of, sorted};
 use crate::client::KafkaClient;
 use crate::error::{ClientError, Refusal};
 use crate::leaders::{PartitionName, by_topic};
@@ -28,16 +28,16 @@ impl KafkaClient {
     pub async fn offsets_of_group(
         &self,
         group: &GroupListing,
-    ) -> Result<BTreeMap<PartitionName, KeptOffset>, ClientError> {
+    ) -> Result<BTreeMap<PartitionName, GroupPartitionOffset>, ClientError> {
         match group.family {
-            GroupFamily::Share => self.share_offsets(&group.id).await,
+            ListedGroupType::Share => self.share_offsets(&group.id).await,
             _ => self.committed_offsets(&group.id).await,
         }
     }
 
     /// The start offsets of a share group, for the topics that this client may describe. A partition that the group
     /// has not begun to read is left out.
-    async fn share_offsets(&self, group: &str) -> Result<BTreeMap<PartitionName, KeptOffset>, ClientError> {
+    async fn share_offsets(&self, group: &str) -> Result<BTreeMap<PartitionName, GroupPartitionOffset>, ClientError> {
         let requested = DescribeShareGroupOffsetsRequestGroup::default().with_group_id(text(group).into());
         let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![requested.with_topics(None)]);
         let described = self.call(coordinator(group), 0..=1, &request, |response| {
@@ -53,7 +53,7 @@ impl KafkaClient {
                     let offset = found.start_offset;
                     let share_lag = share_lag.filter(|lag| *lag >= 0);
                     if offset >= 0 {
-                        offsets.insert(partition, KeptOffset { offset, leader_epoch: None, share_lag });
+                        offsets.insert(partition, GroupPartitionOffset { offset, leader_epoch: None, share_lag });
                     }
                 }
             }
@@ -116,7 +116,7 @@ impl KafkaClient {
             let group = response.groups.first().ok_or_else(|| Refusal::missing(subject))?;
             Refusal::check_with(group.error_code, subject, group.error_message.as_ref())?;
             Ok(GroupMembership {
-                listing: GroupListing::of(GroupFamily::Share, id, at),
+                listing: GroupListing::of(ListedGroupType::Share, id, at),
                 is_classic: false,
                 state: group.group_state.to_string(),
                 assignor: group.assignor_name.to_string(),

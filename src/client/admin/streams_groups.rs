@@ -10,7 +10,7 @@ use bytes::{BufMut, BytesMut};
 use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message, Request, VersionRange};
 
-use super::groups::{GroupFamily, GroupListing, GroupMembership, MemberDescription, partitions_of, sorted};
+use super::groups::{GroupListing, GroupMembership, ListedGroupType, MemberDescription, partitions_of, sorted};
 use crate::client::KafkaClient;
 use crate::error::{ClientError, Refusal};
 use crate::routes::Destination;
@@ -33,7 +33,7 @@ struct StreamsGroupResponse {
 }
 
 /// Reads the fields of a flexible version.
-struct FlexibleFields<'a>(Cursor<'a>);
+struct FlexibleFieldReader<'a>(Cursor<'a>);
 
 /// The source topics of each subtopology, keyed by subtopology ID.
 type SubtopologySources = BTreeMap<String, Vec<String>>;
@@ -46,7 +46,7 @@ impl KafkaClient {
             let message = group.error_message.as_deref().map(text);
             Refusal::check_with(group.error_code, format_args!("group {id}"), message.as_ref())?;
             Ok(GroupMembership {
-                listing: GroupListing::of(GroupFamily::Streams, id, at),
+                listing: GroupListing::of(ListedGroupType::Streams, id, at),
                 is_classic: false,
                 state: group.state,
                 assignor: String::new(),
@@ -58,32 +58,32 @@ impl KafkaClient {
     }
 }
 
-impl FlexibleFields<'_> {
+impl FlexibleFieldReader<'_> {
     fn response(&mut self) -> Result<Vec<StreamsGroupResponse>, Malformed> {
         let _throttle_time_ms = self.0.i32()?;
-        self.structure(|fields| fields.structures(Self::group))
+        self.structure(|fields| fields.struct_array(Self::group))
     }
 
     fn group(&mut self) -> Result<StreamsGroupResponse, Malformed> {
         let error_code = self.0.i16()?;
-        let error_message = self.optional_text()?;
+        let error_message = self.nullable_string()?;
         let _id = self.text()?;
         let state = self.text()?;
         let epochs = (self.0.i32()?, self.0.i32()?);
-        let sources = self.optional_structure(Self::topology)?.unwrap_or_default();
-        let members = self.structures(|fields| fields.member(&sources))?;
+        let sources = self.nullable_struct(Self::topology)?.unwrap_or_default();
+        let members = self.struct_array(|fields| fields.member(&sources))?;
         let _authorized_operations = self.0.i32()?;
         Ok(StreamsGroupResponse { error_code, error_message, state, epochs, members })
     }
 
     fn topology(&mut self) -> Result<SubtopologySources, Malformed> {
         let _epoch = self.0.i32()?;
-        let subtopologies = self.structures(|fields| {
+        let subtopologies = self.struct_array(|fields| {
             let id = fields.text()?;
             let mut sources = fields.list(Self::text)?;
             let _sinks = fields.list(Self::text)?;
-            let _changelogs = fields.structures(Self::internal_topic)?;
-            sources.extend(fields.structures(Self::internal_topic)?);
+            let _changelogs = fields.struct_array(Self::internal_topic)?;
+            sources.extend(fields.struct_array(Self::internal_topic)?);
             Ok((id, sources))
         });
         Ok(subtopologies?.into_iter().collect())
@@ -93,22 +93,22 @@ impl FlexibleFields<'_> {
         let name = self.text()?;
         let _partitions = self.0.i32()?;
         let _replicas = self.0.i16()?;
-        self.structures(Self::pair).map(|_settings| name)
+        self.struct_array(Self::pair).map(|_settings| name)
     }
 
     fn member(&mut self, sources: &SubtopologySources) -> Result<MemberDescription, Malformed> {
         let id = self.text()?;
         let epoch = self.0.i32()?;
-        let instance_id = self.optional_text()?;
+        let instance_id = self.nullable_string()?;
         let _rack = self.text()?;
         let client_id = self.text()?;
         let client_host = self.text()?;
         let _topology_epoch = self.0.i32()?;
         let _process = self.text()?;
-        let _endpoint = self.optional_structure(|fields| fields.text().and_then(|_host| fields.0.i16()))?;
-        let _tags = self.structures(Self::pair)?;
-        let _offsets = self.structures(Self::task_offset)?;
-        let _end_offsets = self.structures(Self::task_offset)?;
+        let _endpoint = self.nullable_struct(|fields| fields.text().and_then(|_host| fields.0.i16()))?;
+        let _tags = self.struct_array(Self::pair)?;
+        let _offsets = self.struct_array(Self::task_offset)?;
+        let _end_offsets = self.struct_array(Self::task_offset)?;
         let active = self.structure(Self::active_tasks)?;
         let _target = self.structure(Self::active_tasks)?;
         let is_classic = self.0.i8()? != 0;
@@ -130,7 +130,7 @@ impl FlexibleFields<'_> {
 
     /// Reads the partitions of the active tasks of each subtopology.
     fn active_tasks(&mut self) -> Result<Vec<(String, Vec<i32>)>, Malformed> {
-        let mut tasks = || self.structures(|fields| Ok((fields.text()?, fields.list(|fields| fields.0.i32())?)));
+        let mut tasks = || self.struct_array(|fields| Ok((fields.text()?, fields.list(|fields| fields.0.i32())?)));
         let active = tasks()?;
         let _standby = tasks()?;
         let _warmup = tasks()?;
@@ -143,10 +143,10 @@ impl FlexibleFields<'_> {
 
     /// Reads a string, treating null as empty.
     fn text(&mut self) -> Result<String, Malformed> {
-        Ok(self.optional_text()?.unwrap_or_default())
+        Ok(self.nullable_string()?.unwrap_or_default())
     }
 
-    fn optional_text(&mut self) -> Result<Option<String>, Malformed> {
+    fn nullable_string(&mut self) -> Result<Option<String>, Malformed> {
         let Some(length) = self.0.length(true)? else { return Ok(None) };
         Ok(Some(String::from_utf8_lossy(self.0.take(length)?).into_owned()))
     }
@@ -156,11 +156,11 @@ impl FlexibleFields<'_> {
         (0..self.0.length(true)?.unwrap_or(0)).map(|_| item(self)).collect()
     }
 
-    fn structures<T>(&mut self, read: impl Fn(&mut Self) -> Result<T, Malformed>) -> Result<Vec<T>, Malformed> {
+    fn struct_array<T>(&mut self, read: impl Fn(&mut Self) -> Result<T, Malformed>) -> Result<Vec<T>, Malformed> {
         self.list(|fields| fields.structure(&read))
     }
 
-    fn optional_structure<T>(&mut self, read: fn(&mut Self) -> Result<T, Malformed>) -> Result<Option<T>, Malformed> {
+    fn nullable_struct<T>(&mut self, read: fn(&mut Self) -> Result<T, Malformed>) -> Result<Option<T>, Malformed> {
         (self.0.i8()? >= 0).then(|| self.structure(read)).transpose()
     }
 
@@ -207,7 +207,7 @@ impl Encodable for StreamsGroupRequest {
 impl Decodable for StreamsGroupResponse {
     fn decode<B: ByteBuf>(buf: &mut B, _: i16) -> anyhow::Result<StreamsGroupResponse> {
         let body = buf.copy_to_bytes(buf.remaining());
-        let groups = FlexibleFields(Cursor::new(&body)).response().map_err(|malformed| anyhow!("{malformed}"))?;
+        let groups = FlexibleFieldReader(Cursor::new(&body)).response().map_err(|malformed| anyhow!("{malformed}"))?;
         groups.into_iter().next().ok_or_else(|| anyhow!("the response contains no group"))
     }
 }
@@ -264,7 +264,7 @@ mod tests {
         let mut members = 0;
         for _ in 0..200 {
             let body = generator.body(schema::response(89, 0).unwrap());
-            let mut fields = FlexibleFields(Cursor::new(&body));
+            let mut fields = FlexibleFieldReader(Cursor::new(&body));
             members += fields.response().unwrap().iter().map(|group| group.members.len()).sum::<usize>();
             assert_eq!(fields.0.remaining(), 0);
         }

@@ -85,7 +85,7 @@ impl ConsumerCore {
                 state
                     .cursors
                     .entry(name.clone())
-                    .and_modify(|it| (it.committed, it.dealt_with) = (Some(position.offset), None));
+                    .and_modify(|it| (it.committed, it.processed_offset) = (Some(position.offset), None));
             }
         });
         Ok(())
@@ -103,7 +103,7 @@ impl ConsumerCore {
         });
         let request =
             OffsetFetchRequest::default().with_group_id(text(group).into()).with_topics(Some(topics.collect()));
-        let committed = self.for_records.call(self.coordinator(), 2..=7, &request, |response| {
+        let committed = self.fetch_client.call(self.coordinator(), 2..=7, &request, |response| {
             Refusal::check(response.error_code, format_args!("group {group}"))?;
             let mut found = BTreeMap::new();
             for topic in &response.topics {

@@ -8,7 +8,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::state::{ConsumerCore, ConsumerStanding, CursorBuffer, CursorPosition, PartitionCursor, ResetPolicy};
+use super::state::{
+    ConsumerCore, CursorBuffer, CursorPosition, GroupConsumerState, OffsetResetPolicy, PartitionCursor,
+};
 use crate::error::{BrokerAddress, ClientError};
 use crate::fetcher::{EARLIEST, FetchedBatches, LATEST};
 use crate::leaders::PartitionName;
@@ -19,16 +21,17 @@ use ottla_base::ids::Offset;
 /// The maximum size of one response, across all its partitions.
 const RESPONSE_BYTES: i32 = 2 << 20;
 /// How long a partition backs off after an error.
-pub(super) const REST: Duration = Duration::from_millis(200);
+pub(super) const ERROR_BACKOFF: Duration = Duration::from_millis(200);
 
 pub(super) async fn run(core: Arc<ConsumerCore>) {
     loop {
         core.fetch_needed.notified().await;
         let unlocated = due(&core, |cursor| !matches!(cursor.position, CursorPosition::At(_)));
-        if !unlocated.is_empty() && !std::mem::replace(&mut core.state.lock().is_locating, true) {
+        if !unlocated.is_empty() && !std::mem::replace(&mut core.state.lock().is_resolving_offsets, true) {
             core.env().spawn(locate(Arc::clone(&core), unlocated));
         }
-        let (led, leaderless) = core.for_records.leaders_of::<()>(due(&core, |cursor| cursor.wanted().is_some())).await;
+        let (led, leaderless) =
+            core.fetch_client.leaders_of::<()>(due(&core, |cursor| cursor.wanted().is_some())).await;
         for (name, error) in leaderless.into_iter().filter_map(|(name, result)| Some((name, result.err()?))) {
             core.change(|state| fail(&core, state, &name, error));
         }
@@ -52,9 +55,9 @@ fn due(core: &ConsumerCore, is_chosen: impl Fn(&PartitionCursor) -> bool) -> Vec
 }
 
 /// Starts a partition's backoff. A non-retriable error is saved for the read to return.
-fn fail(core: &ConsumerCore, state: &mut ConsumerStanding, name: &PartitionName, error: ClientError) {
+fn fail(core: &ConsumerCore, state: &mut GroupConsumerState, name: &PartitionName, error: ClientError) {
     let Some(cursor) = state.cursors.get_mut(name) else { return };
-    cursor.retry_at = Some(core.env().now() + REST);
+    cursor.retry_at = Some(core.env().now() + ERROR_BACKOFF);
     if !is_retriable(error.code()) {
         state.failure = Some(error);
     }
@@ -93,7 +96,7 @@ async fn locate(core: Arc<ConsumerCore>, names: Vec<PartitionName>) {
                 (None, _) => {}
             }
         }
-        state.is_locating = false;
+        state.is_resolving_offsets = false;
     });
 }
 
@@ -102,9 +105,9 @@ async fn reset_offsets(
     names: Vec<PartitionName>,
 ) -> BTreeMap<PartitionName, Result<Offset, ClientError>> {
     let time = match core.settings.reset {
-        ResetPolicy::Earliest => EARLIEST,
-        ResetPolicy::Latest => LATEST,
-        ResetPolicy::Fail => {
+        OffsetResetPolicy::Earliest => EARLIEST,
+        OffsetResetPolicy::Latest => LATEST,
+        OffsetResetPolicy::Fail => {
             let refused = |name: PartitionName| {
                 let why = format!("{name} has no valid offset, and auto.offset.reset is none");
                 (name, Err(ClientError::Unavailable { code: ErrorCode::OffsetOutOfRange, why }))
@@ -113,11 +116,11 @@ async fn reset_offsets(
         }
     };
     let times = names.into_iter().map(|name| (name, time)).collect();
-    core.for_records.with_retries(RetryPolicy::NEVER).offsets_at(&times, core.settings.visible).await
+    core.fetch_client.with_retries(RetryPolicy::NEVER).offsets_at(&times, core.settings.visible).await
 }
 
 async fn fetch(core: Arc<ConsumerCore>, leader: BrokerAddress, offsets: BTreeMap<PartitionName, Offset>) {
-    let results = core.for_records.fetch_from(leader.clone(), &offsets, core.settings.visible, RESPONSE_BYTES).await;
+    let results = core.fetch_client.fetch_from(leader.clone(), &offsets, core.settings.visible, RESPONSE_BYTES).await;
     let bytes: usize = results.iter().filter_map(|(_, it)| Some(it.as_ref().ok()?.as_ref()?.records.len())).sum();
     let room = Arc::clone(&core.settings.memory).try_acquire_many_owned(bytes as u32).ok().map(Arc::new);
     core.change(|state| {
@@ -135,7 +138,7 @@ async fn fetch(core: Arc<ConsumerCore>, leader: BrokerAddress, offsets: BTreeMap
                 Ok(Some((_, end))) => state.is_starved |= end > from,
                 // First deliver what the current read has taken. The next fetch will hit the same error.
                 Ok(None) if cursor.position != CursorPosition::At(from) => {
-                    cursor.retry_at = Some(core.env().now() + REST);
+                    cursor.retry_at = Some(core.env().now() + ERROR_BACKOFF);
                 }
                 Ok(None) => cursor.position = CursorPosition::Reset,
                 Err(error) => fail(&core, state, &name, error),

@@ -18,7 +18,7 @@ use kafka_protocol::messages::{
 use tokio::time::Instant;
 
 use super::embedded;
-use super::state::{ConsumerCore, ConsumerStanding, PartitionCursor, TopicInterest};
+use super::state::{ConsumerCore, GroupConsumerState, PartitionCursor, TopicSubscription};
 use crate::client::{KafkaClient, client_blocking};
 use crate::error::{ClientError, Refusal};
 use crate::leaders::PartitionName;
@@ -32,7 +32,7 @@ const REBALANCE_TIMEOUT_MS: i32 = 300_000;
 const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
 /// How often topic metadata is checked for changes. Each listed partition adds a millisecond.
-const WATCH_INTERVAL: Duration = Duration::from_secs(4);
+const METADATA_INTERVAL: Duration = Duration::from_secs(4);
 const COMMIT_GRACE: Duration = Duration::from_secs(30);
 const REJOIN_BACKOFF: Duration = Duration::from_millis(100);
 /// The timeout that applies to the final commit and, separately, to LeaveGroup.
@@ -42,11 +42,11 @@ struct MemberTask {
     core: Arc<ConsumerCore>,
     /// Set if this member computed the assignment: the topics of all members, and their partition counts at that time.
     assigned_from: Option<(BTreeSet<String>, BTreeMap<String, usize>)>,
-    watch_at: Instant,
+    refresh_at: Instant,
 }
 
 pub(super) async fn run(core: Arc<ConsumerCore>) {
-    let mut membership = MemberTask { watch_at: core.env().now(), core: Arc::clone(&core), assigned_from: None };
+    let mut membership = MemberTask { refresh_at: core.env().now(), core: Arc::clone(&core), assigned_from: None };
     // An earlier task may have been cancelled in the middle of a join.
     core.change(|state| state.must_rejoin |= state.is_joining);
     let mut commit_at = core.env().now() + COMMIT_INTERVAL;
@@ -63,7 +63,7 @@ pub(super) async fn run(core: Arc<ConsumerCore>) {
             }
         }
         if core.env().now() >= commit_at {
-            core.auto_commit(&core.for_group, PartitionCursor::overdue).await;
+            core.auto_commit(&core.group_client, PartitionCursor::overdue).await;
             commit_at = core.env().now() + COMMIT_INTERVAL;
         }
     }
@@ -73,7 +73,7 @@ pub(super) async fn run(core: Arc<ConsumerCore>) {
 /// concurrently.
 pub(super) async fn leave(core: &ConsumerCore) {
     // An abandoned join may still occupy the connection to the coordinator.
-    let client = if core.state.lock().is_joining { &core.for_records } else { &core.for_group };
+    let client = if core.state.lock().is_joining { &core.fetch_client } else { &core.group_client };
     core.env().timeout(LEAVE_TIMEOUT, core.auto_commit(client, PartitionCursor::owed)).await;
     let member_id = core.change(|state| {
         state.resign();
@@ -100,7 +100,7 @@ impl MemberTask {
         }
         self.heartbeat().await?;
         let interest = core.state.lock().interest.clone();
-        if let Some(interest) = interest.filter(|_| core.env().now() >= self.watch_at)
+        if let Some(interest) = interest.filter(|_| core.env().now() >= self.refresh_at)
             && self.have_topics_changed(&interest).await?
         {
             core.change(|state| state.must_rejoin = true);
@@ -117,7 +117,7 @@ impl MemberTask {
             HeartbeatRequest::default().with_generation_id(generation).with_member_id(text(&state.member_id))
         };
         let request = request.with_group_id(text(group).into());
-        let beaten = core.for_group.call(core.coordinator(), 0..=4, &request, |response| {
+        let beaten = core.group_client.call(core.coordinator(), 0..=4, &request, |response| {
             Refusal::check(response.error_code, format_args!("group {group}"))
         });
         beaten.await.or_else(|error| self.recover(error))
@@ -142,7 +142,7 @@ impl MemberTask {
     /// Gives the consumer time to commit delivered records while the current generation is still valid.
     async fn hand_over(&self) -> Result<(), ClientError> {
         let core = &self.core;
-        let is_ready = |state: &mut ConsumerStanding| {
+        let is_ready = |state: &mut GroupConsumerState| {
             let is_owed = state.is_processing && state.cursors.values().any(|cursor| cursor.owed().is_some());
             let is_busy = state.has_taken || (is_owed && !core.settings.commits_itself);
             (!is_busy).then_some(())
@@ -152,7 +152,7 @@ impl MemberTask {
         {
             self.heartbeat().await?;
         }
-        core.auto_commit(&core.for_group, PartitionCursor::owed).await;
+        core.auto_commit(&core.group_client, PartitionCursor::owed).await;
         Ok(())
     }
 
@@ -169,7 +169,7 @@ impl MemberTask {
             Ok((generation, partitions)) => core.change(|state| {
                 // If a generation was missed, another member may have consumed further in the meantime.
                 let is_unbroken = state.generation.is_some_and(|last| matches!(generation.wrapping_sub(last), 0 | 1));
-                state.revoke_but(if is_unbroken { &partitions } else { const { &BTreeSet::new() } });
+                state.revoke_all_except(if is_unbroken { &partitions } else { const { &BTreeSet::new() } });
                 state.assign(partitions);
                 state.generation = Some(generation);
                 state.is_joining = false;
@@ -186,10 +186,13 @@ impl MemberTask {
     }
 
     /// Returns the new generation, and the partitions of this member in it.
-    async fn join_and_sync(&mut self, interest: &TopicInterest) -> Result<(i32, BTreeSet<PartitionName>), ClientError> {
+    async fn join_and_sync(
+        &mut self,
+        interest: &TopicSubscription,
+    ) -> Result<(i32, BTreeSet<PartitionName>), ClientError> {
         let core = Arc::clone(&self.core);
         let group = &core.settings.group;
-        let topics = self.own_topics(interest).await?;
+        let topics = self.subscribed_topics(interest).await?;
         let protocol = JoinGroupRequestProtocol::default().with_name(text("range"));
         let request = JoinGroupRequest::default()
             .with_group_id(text(group).into())
@@ -199,7 +202,7 @@ impl MemberTask {
             .with_protocol_type(text("consumer"))
             .with_protocols(vec![protocol.with_metadata(embedded::subscription(&topics))]);
         core.state.lock().joined_topics = topics;
-        let patient = core.for_group.with_request_timeout(Duration::from_millis(REBALANCE_TIMEOUT_MS as u64 + 5000));
+        let patient = core.group_client.with_request_timeout(Duration::from_millis(REBALANCE_TIMEOUT_MS as u64 + 5000));
         let joined = patient.call(core.coordinator(), 4..=7, &request, |response| {
             if !response.member_id.is_empty() {
                 core.state.lock().member_id = response.member_id.to_string();
@@ -228,7 +231,7 @@ impl MemberTask {
             members.insert(member.member_id.to_string(), embedded::subscribed(&member.metadata).unwrap_or_default());
         }
         let topics: BTreeSet<String> = members.values().flatten().cloned().collect();
-        let counts = partition_counts(&self.core.for_group, &topics).await?;
+        let counts = partition_counts(&self.core.group_client, &topics).await?;
         let shares = embedded::assign_ranges(&members, &counts).into_iter().map(|(member_id, partitions)| {
             let share = SyncGroupRequestAssignment::default().with_member_id(text(&member_id));
             share.with_assignment(embedded::assignment(&partitions))
@@ -238,33 +241,33 @@ impl MemberTask {
         Ok(shares)
     }
 
-    async fn have_topics_changed(&mut self, interest: &TopicInterest) -> Result<bool, ClientError> {
-        let topics = self.own_topics(interest).await?;
+    async fn have_topics_changed(&mut self, interest: &TopicSubscription) -> Result<bool, ClientError> {
+        let topics = self.subscribed_topics(interest).await?;
         if topics != self.core.state.lock().joined_topics {
             return Ok(true);
         }
         let Some((topics, counts)) = &self.assigned_from else { return Ok(false) };
-        Ok(partition_counts(&self.core.for_group, topics).await? != *counts)
+        Ok(partition_counts(&self.core.group_client, topics).await? != *counts)
     }
 
     /// The topics to subscribe to. A listed topic that the consumer may not see is an error.
-    async fn own_topics(&mut self, interest: &TopicInterest) -> Result<BTreeSet<String>, ClientError> {
+    async fn subscribed_topics(&mut self, interest: &TopicSubscription) -> Result<BTreeSet<String>, ClientError> {
         let listed = match interest {
-            TopicInterest::Listed(topics) => Some(topics),
-            TopicInterest::Matching(..) => None,
+            TopicSubscription::Listed(topics) => Some(topics),
+            TopicSubscription::Matching(..) => None,
         };
-        let found = described(&self.core.for_group, listed).await?;
+        let found = described(&self.core.group_client, listed).await?;
         let partitions: usize = found.values().map(|topic| topic.partitions.len()).sum();
-        self.watch_at = self.core.env().now() + WATCH_INTERVAL + Duration::from_millis(partitions as u64);
+        self.refresh_at = self.core.env().now() + METADATA_INTERVAL + Duration::from_millis(partitions as u64);
         match interest.clone() {
-            TopicInterest::Listed(topics) => {
+            TopicSubscription::Listed(topics) => {
                 let code = ErrorCode::TopicAuthorizationFailed;
                 match found.iter().find(|(_, topic)| topic.error_code == code.code()) {
                     Some((name, _)) => Err(ClientError::Unavailable { code, why: format!("{name}: {code}") }),
                     None => Ok(topics),
                 }
             }
-            TopicInterest::Matching(text, pattern) => {
+            TopicSubscription::Matching(text, pattern) => {
                 let matched = client_blocking(self.core.env(), move || {
                     let mut topics = BTreeSet::new();
                     for (name, topic) in found {

@@ -33,8 +33,8 @@ use ottla_base::ids::{Offset, WallMillis};
 use state::{ConsumerCore, PartitionCursor};
 
 pub use commits::GroupPosition;
-pub use reading::{ConsumedRecord, ConsumerReading, take_within};
-pub use state::{GroupConsumerSettings, ResetPolicy, TopicInterest, matching_within};
+pub use reading::{ConsumedRecord, ConsumerPoll, take_within};
+pub use state::{GroupConsumerSettings, OffsetResetPolicy, TopicSubscription, matching_within};
 
 /// How long a commit waits for a join to end.
 const COMMIT_WAIT: Duration = Duration::from_secs(10);
@@ -59,13 +59,13 @@ pub enum SeekTarget {
 impl GroupConsumer {
     /// Creates a consumer that is not reading yet. Joins and fetches both block at the broker, so the two clients must
     /// not share a connection.
-    pub fn new(for_group: KafkaClient, for_records: KafkaClient, settings: GroupConsumerSettings) -> GroupConsumer {
-        let core = Arc::new(ConsumerCore::new(for_group, for_records, settings));
+    pub fn new(group_client: KafkaClient, fetch_client: KafkaClient, settings: GroupConsumerSettings) -> GroupConsumer {
+        let core = Arc::new(ConsumerCore::new(group_client, fetch_client, settings));
         GroupConsumer { core, member: None, fetcher: None }
     }
 
     /// What the consumer has subscribed to; `None` with a manual assignment, or with neither.
-    pub fn interest(&self) -> Option<TopicInterest> {
+    pub fn interest(&self) -> Option<TopicSubscription> {
         self.core.state.lock().interest.clone()
     }
 
@@ -73,7 +73,7 @@ impl GroupConsumer {
     pub fn topics(&self) -> BTreeSet<String> {
         let state = self.core.state.lock();
         match &state.interest {
-            Some(TopicInterest::Listed(topics)) => topics.clone(),
+            Some(TopicSubscription::Listed(topics)) => topics.clone(),
             _ => state.joined_topics.clone(),
         }
     }
@@ -88,14 +88,14 @@ impl GroupConsumer {
         let state = self.core.state.lock();
         let now = self.core.env().now();
         let is_well = |cursor: &PartitionCursor| {
-            cursor.handed_out().is_some() && cursor.retry_at.is_none_or(|at| at + 2 * fetching::REST < now)
+            cursor.known_position().is_some() && cursor.retry_at.is_none_or(|at| at + 2 * fetching::ERROR_BACKOFF < now)
         };
         state.generation.is_some() && !state.is_paused() && state.cursors.values().all(is_well)
     }
 
     /// Subscribes to topics, whose partitions the group assigns. Replaces any earlier subscription or manual
     /// assignment.
-    pub fn subscribe(&mut self, interest: TopicInterest) {
+    pub fn subscribe(&mut self, interest: TopicSubscription) {
         self.core.change(|state| {
             if state.interest.is_none() {
                 state.cursors.clear();
@@ -115,7 +115,7 @@ impl GroupConsumer {
         if self.interest().is_some() {
             self.unsubscribe().await;
         }
-        core.env().timeout(COMMIT_WAIT, core.auto_commit(&core.for_group, PartitionCursor::owed)).await;
+        core.env().timeout(COMMIT_WAIT, core.auto_commit(&core.group_client, PartitionCursor::owed)).await;
         self.core.change(|state| {
             state.assign(partitions);
             state.failure = None;
@@ -139,13 +139,13 @@ impl GroupConsumer {
     }
 
     /// Begins a read. This signals that the records of the previous read have been processed.
-    pub fn read(&mut self) -> ConsumerReading<'_> {
+    pub fn read(&mut self) -> ConsumerPoll<'_> {
         let core = &self.core;
         if self.member.as_ref().is_none_or(JoinHandle::is_finished) {
             self.member = Some(core.env().spawn(member::run(Arc::clone(core))));
         }
         self.fetcher.get_or_insert_with(|| core.env().spawn(fetching::run(Arc::clone(core))));
-        ConsumerReading::begin(core)
+        ConsumerPoll::begin(core)
     }
 
     /// Seeks to the given positions. Partitions that are not assigned are skipped.
@@ -162,7 +162,7 @@ impl GroupConsumer {
         }
         // The second pass looks up the end offset for timestamps that are later than every record.
         for _ in 0..2 {
-            let found = self.core.for_records.offsets_at(&times, self.core.settings.visible).await;
+            let found = self.core.fetch_client.offsets_at(&times, self.core.settings.visible).await;
             times.clear();
             for (name, offset) in found {
                 match offset? {
@@ -187,13 +187,13 @@ impl GroupConsumer {
             return Err(ClientError::Unavailable { code: ErrorCode::RebalanceInProgress, why });
         };
         let is_listed = offsets.is_some();
-        let offsets = offsets.unwrap_or_else(|| commits::positions(core, PartitionCursor::handed_out));
+        let offsets = offsets.unwrap_or_else(|| commits::positions(core, PartitionCursor::known_position));
         // The coordinator checks only the generation, so it would let this rewind the partition's new owner.
         if let Some(name) = core.state.lock().revoked.iter().find(|name| is_listed && offsets.contains_key(name)) {
             let why = format!("cannot commit offsets for {name}: a rebalance revoked the partition from this consumer");
             return Err(ClientError::Unavailable { code: ErrorCode::IllegalGeneration, why });
         }
-        core.commit(&core.for_group, &offsets).await
+        core.commit(&core.group_client, &offsets).await
     }
 
     /// Returns the group's committed offsets. Partitions without an offset are omitted.

@@ -1,6 +1,6 @@
 //! A single consumer read: it takes records, possibly in several steps, and then either delivers or discards them.
 //!
-//! Invariant: positions advance only in [`ConsumerReading::finish`]. If a read is dropped, the next one gets the same
+//! Invariant: positions advance only in [`ConsumerPoll::finish`]. If a read is dropped, the next one gets the same
 //! records.
 
 use std::ops::ControlFlow;
@@ -10,17 +10,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::fetching::REST;
-use super::state::{ConsumerCore, ConsumerStanding, CursorPosition};
+use super::fetching::ERROR_BACKOFF;
+use super::state::{ConsumerCore, CursorPosition, GroupConsumerState};
 use crate::client::client_blocking;
 use crate::error::ClientError;
 use crate::leaders::PartitionName;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, WallMillis};
 use ottla_base::memory::http_record_bytes;
-use ottla_records::{BatchError, BatchHeader, Codec, Header, RecordChoice, crc_matches, visit_bounded};
+use ottla_records::{BatchError, BatchHeader, BatchRecordSelection, Codec, Header, crc_matches, visit_bounded};
 
-/// The approximate memory limit for the records of one [`ConsumerReading::take`].
+/// The approximate memory limit for the records of one [`ConsumerPoll::take`].
 const HELD_BYTES_MAX: usize = 4 << 20;
 /// A record with more headers is an error. A two-byte header takes 64 bytes in memory.
 const HEADERS_MAX: usize = 100_000;
@@ -43,7 +43,7 @@ pub struct ConsumedRecord {
 }
 
 /// A read in progress.
-pub struct ConsumerReading<'a> {
+pub struct ConsumerPoll<'a> {
     core: &'a ConsumerCore,
     /// Bytes of the keys and values so far; `None` before the first record.
     taken_bytes: Option<usize>,
@@ -57,7 +57,7 @@ struct BufferedRun {
     end: Offset,
 }
 
-/// The records of one [`ConsumerReading::take`].
+/// The records of one [`ConsumerPoll::take`].
 #[derive(Default)]
 struct TakenRecords {
     records: Vec<ConsumedRecord>,
@@ -77,14 +77,14 @@ impl ConsumedRecord {
     }
 }
 
-impl<'a> ConsumerReading<'a> {
-    pub(super) fn begin(core: &'a ConsumerCore) -> ConsumerReading<'a> {
+impl<'a> ConsumerPoll<'a> {
+    pub(super) fn begin(core: &'a ConsumerCore) -> ConsumerPoll<'a> {
         core.change(|state| {
             state.is_processing = false;
             state.revoked.clear();
-            state.cursors.values_mut().for_each(|cursor| cursor.dealt_with = cursor.handed_out());
+            state.cursors.values_mut().for_each(|cursor| cursor.processed_offset = cursor.known_position());
         });
-        ConsumerReading { core, taken_bytes: None }
+        ConsumerPoll { core, taken_bytes: None }
     }
 
     /// Waits until there is something to [`take`](ConsumerReading::take), holding no memory beyond the shared budget in
@@ -93,7 +93,7 @@ impl<'a> ConsumerReading<'a> {
     pub async fn wait(&mut self, deadline: Instant) -> Result<bool, ClientError> {
         let core = self.core;
         let has_records = self.taken_bytes.is_some();
-        let look = |state: &mut ConsumerStanding| {
+        let look = |state: &mut GroupConsumerState| {
             if !state.is_paused() && (state.is_starved || state.cursors.values().any(|it| it.buffer.is_some())) {
                 return Some(Ok(true));
             }
@@ -105,7 +105,7 @@ impl<'a> ConsumerReading<'a> {
         };
         loop {
             // The end of a partition's backoff does not change the state, so it triggers no wakeup.
-            match core.wait(deadline.min(core.env().now() + REST / 2), look).await {
+            match core.wait(deadline.min(core.env().now() + ERROR_BACKOFF / 2), look).await {
                 Some(found) => return found,
                 None if core.env().now() >= deadline => return Ok(false),
                 None => {}
@@ -180,7 +180,7 @@ impl<'a> ConsumerReading<'a> {
             state.is_taking = true;
             std::mem::take(&mut state.is_starved)
         });
-        let look = |state: &mut ConsumerStanding| {
+        let look = |state: &mut GroupConsumerState| {
             let runs = if state.is_paused() { Vec::new() } else { runs_of(state) };
             state.has_taken |= !runs.is_empty();
             if runs.is_empty() && was_starved && !state.is_paused() {
@@ -193,22 +193,22 @@ impl<'a> ConsumerReading<'a> {
     }
 }
 
-/// As [`ConsumerReading::take`], for a caller that has the memory for a record of `record_bytes_max`.
+/// As [`ConsumerPoll::take`], for a caller that has the memory for a record of `record_bytes_max`.
 pub async fn take_within(
-    reading: &mut ConsumerReading<'_>,
+    reading: &mut ConsumerPoll<'_>,
     bytes_max: usize,
     record_bytes_max: usize,
 ) -> Result<Option<Vec<ConsumedRecord>>, ClientError> {
     reading.take_up_to(bytes_max, record_bytes_max).await
 }
 
-impl Drop for ConsumerReading<'_> {
+impl Drop for ConsumerPoll<'_> {
     fn drop(&mut self) {
         self.core.change(|state| {
             state.has_taken = false;
             end_take(state);
             for cursor in state.cursors.values_mut() {
-                if let Some(position) = cursor.handed_out().filter(|position| *position != cursor.taken_to) {
+                if let Some(position) = cursor.known_position().filter(|position| *position != cursor.taken_to) {
                     cursor.taken_to = position;
                     cursor.buffer = None;
                 }
@@ -252,7 +252,8 @@ impl TakenRecords {
         if !crc_matches(batch) {
             return Err(BatchError::Record("batch checksum mismatch"));
         }
-        let choice = RecordChoice { record_bytes_max: self.record_bytes_max, ..RecordChoice::since(run.from) };
+        let choice =
+            BatchRecordSelection { record_bytes_max: self.record_bytes_max, ..BatchRecordSelection::since(run.from) };
         visit_bounded(batch, &choice, HEADERS_MAX, |record| {
             let record = match record {
                 Ok(record) => record,
@@ -285,7 +286,7 @@ impl TakenRecords {
     }
 }
 
-fn runs_of(state: &ConsumerStanding) -> Vec<BufferedRun> {
+fn runs_of(state: &GroupConsumerState) -> Vec<BufferedRun> {
     let runs = state.cursors.iter().filter_map(|(name, cursor)| {
         let buffer = cursor.buffer.as_ref()?;
         let source = Arc::new(name.clone());
@@ -296,7 +297,7 @@ fn runs_of(state: &ConsumerStanding) -> Vec<BufferedRun> {
 }
 
 /// Notes that the records of a run are taken up to `next`.
-fn advance(state: &mut ConsumerStanding, run: &BufferedRun, next: Offset) {
+fn advance(state: &mut GroupConsumerState, run: &BufferedRun, next: Offset) {
     if let Some(cursor) = state.cursors.get_mut(&run.source).filter(|it| it.taken_to == run.from) {
         cursor.taken_to = next;
         cursor.buffer.take_if(|buffer| buffer.end <= next);
@@ -304,7 +305,7 @@ fn advance(state: &mut ConsumerStanding, run: &BufferedRun, next: Offset) {
 }
 
 /// Drops the buffers that do not fit in the shared memory budget.
-fn end_take(state: &mut ConsumerStanding) {
+fn end_take(state: &mut GroupConsumerState) {
     state.is_taking = false;
     state.cursors.values_mut().for_each(|cursor| drop(cursor.buffer.take_if(|buffer| buffer.room.is_none())));
 }

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use crate::client::KafkaClient;
 use crate::error::{BrokerAddress, ClientError};
-use crate::fetcher::Visible;
+use crate::fetcher::IsolationLevel;
 use crate::leaders::PartitionName;
 use crate::retry::RetryPolicy;
 use ottla_base::env::Env;
@@ -31,18 +31,18 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 #[derive(Clone, Debug)]
 pub struct GroupConsumerSettings {
     pub group: String,
-    pub reset: ResetPolicy,
+    pub reset: OffsetResetPolicy,
     /// `enable.auto.commit`: records delivered before the latest read are committed every 5 seconds, and all delivered
     /// records are committed before partitions are released.
     pub commits_itself: bool,
-    pub visible: Visible,
+    pub visible: IsolationLevel,
     /// One permit for each byte that is fetched and not yet taken. Many consumers may share it.
     pub memory: Arc<Semaphore>,
 }
 
 /// `auto.offset.reset`: where to begin without a committed offset, or with one that is out of range.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ResetPolicy {
+pub enum OffsetResetPolicy {
     Earliest,
     Latest,
     /// Reads fail until the position is set.
@@ -51,17 +51,17 @@ pub enum ResetPolicy {
 
 /// The topics of a subscription.
 #[derive(Clone, Debug)]
-pub enum TopicInterest {
+pub enum TopicSubscription {
     Listed(BTreeSet<String>),
     /// All topics whose whole name matches, except Kafka's internal topics. Also holds the pattern's source text.
     Matching(String, Arc<JavaPattern>),
 }
 
 pub(super) struct ConsumerCore {
-    pub for_group: KafkaClient,
-    pub for_records: KafkaClient,
+    pub group_client: KafkaClient,
+    pub fetch_client: KafkaClient,
     pub settings: GroupConsumerSettings,
-    pub state: Mutex<ConsumerStanding>,
+    pub state: Mutex<GroupConsumerState>,
     /// Held during a join and during a commit, so that a commit carries the current generation.
     pub turn: tokio::sync::Mutex<()>,
     /// Notifies the fetch task that a read is waiting.
@@ -70,8 +70,8 @@ pub(super) struct ConsumerCore {
 }
 
 #[derive(Default)]
-pub(super) struct ConsumerStanding {
-    pub interest: Option<TopicInterest>,
+pub(super) struct GroupConsumerState {
+    pub interest: Option<TopicSubscription>,
     /// The topics subscribed to in the last join.
     pub joined_topics: BTreeSet<String>,
     /// Empty until the coordinator assigns one.
@@ -95,7 +95,7 @@ pub(super) struct ConsumerStanding {
     /// The leaders with a fetch in flight.
     pub fetching: BTreeSet<BrokerAddress>,
     /// Positions are being looked up.
-    pub is_locating: bool,
+    pub is_resolving_offsets: bool,
 }
 
 /// The consumer's state in one partition.
@@ -106,7 +106,7 @@ pub(super) struct PartitionCursor {
     pub taken_to: Offset,
     pub committed: Option<Offset>,
     /// The position when the latest read began. Cleared by a later commit or seek.
-    pub dealt_with: Option<Offset>,
+    pub processed_offset: Option<Offset>,
     pub buffer: Option<CursorBuffer>,
     /// After an error, the partition backs off until this time.
     pub retry_at: Option<Instant>,
@@ -117,7 +117,7 @@ pub(super) enum CursorPosition {
     /// The group's committed offset, which has not been looked up yet.
     #[default]
     Committed,
-    /// The offset given by the [`ResetPolicy`], which has not been looked up yet.
+    /// The offset given by the [`OffsetResetPolicy`], which has not been looked up yet.
     Reset,
     /// The next offset to deliver.
     At(Offset),
@@ -132,58 +132,58 @@ pub(super) struct CursorBuffer {
     pub room: Option<Arc<OwnedSemaphorePermit>>,
 }
 
-impl PartialEq for TopicInterest {
-    fn eq(&self, other: &TopicInterest) -> bool {
+impl PartialEq for TopicSubscription {
+    fn eq(&self, other: &TopicSubscription) -> bool {
         match (self, other) {
-            (TopicInterest::Listed(one), TopicInterest::Listed(other)) => one == other,
-            (TopicInterest::Matching(one, _), TopicInterest::Matching(other, _)) => one == other,
+            (TopicSubscription::Listed(one), TopicSubscription::Listed(other)) => one == other,
+            (TopicSubscription::Matching(one, _), TopicSubscription::Matching(other, _)) => one == other,
             _ => false,
         }
     }
 }
 
-/// As [`TopicInterest::matching`], but fails if an automaton of the pattern would take more than `bytes`.
-pub fn matching_within(pattern: &str, bytes: usize) -> Result<TopicInterest, String> {
-    Ok(TopicInterest::Matching(pattern.to_owned(), Arc::new(java_pattern_within(pattern, bytes)?)))
+/// As [`TopicSubscription::matching`], but fails if an automaton of the pattern would take more than `bytes`.
+pub fn matching_within(pattern: &str, bytes: usize) -> Result<TopicSubscription, String> {
+    Ok(TopicSubscription::Matching(pattern.to_owned(), Arc::new(java_pattern_within(pattern, bytes)?)))
 }
 
-impl TopicInterest {
+impl TopicSubscription {
     /// Selects the topics that match a Java regular expression. The error explains why the expression is invalid.
-    pub fn matching(pattern: &str) -> Result<TopicInterest, String> {
-        Ok(TopicInterest::Matching(pattern.to_owned(), Arc::new(JavaPattern::new(pattern)?)))
+    pub fn matching(pattern: &str) -> Result<TopicSubscription, String> {
+        Ok(TopicSubscription::Matching(pattern.to_owned(), Arc::new(JavaPattern::new(pattern)?)))
     }
 
     /// The topics to list in a Metadata request, or `None` for all topics.
     pub fn names(&self) -> Option<Vec<&str>> {
         match self {
-            TopicInterest::Listed(topics) => Some(topics.iter().map(String::as_str).collect()),
-            TopicInterest::Matching(..) => None,
+            TopicSubscription::Listed(topics) => Some(topics.iter().map(String::as_str).collect()),
+            TopicSubscription::Matching(..) => None,
         }
     }
 
     /// True if the subscription includes the topic. A name that takes too long to match is not included.
     pub fn includes(&self, topic: &str, is_internal: bool) -> bool {
         match self {
-            TopicInterest::Listed(topics) => topics.contains(topic),
-            TopicInterest::Matching(_, pattern) => !is_internal && pattern.matches(topic) == Some(true),
+            TopicSubscription::Listed(topics) => topics.contains(topic),
+            TopicSubscription::Matching(_, pattern) => !is_internal && pattern.matches(topic) == Some(true),
         }
     }
 }
 
 impl ConsumerCore {
-    pub fn new(for_group: KafkaClient, for_records: KafkaClient, settings: GroupConsumerSettings) -> ConsumerCore {
-        let [for_group, for_records] =
-            [for_group, for_records].map(|client| client.with_retries(RETRIES).with_request_timeout(REQUEST_TIMEOUT));
+    pub fn new(group_client: KafkaClient, fetch_client: KafkaClient, settings: GroupConsumerSettings) -> ConsumerCore {
+        let [group_client, fetch_client] = [group_client, fetch_client]
+            .map(|client| client.with_retries(RETRIES).with_request_timeout(REQUEST_TIMEOUT));
         let (state, turn, fetch_needed, changed) = Default::default();
-        ConsumerCore { for_group, for_records, settings, state, turn, fetch_needed, changed }
+        ConsumerCore { group_client, fetch_client, settings, state, turn, fetch_needed, changed }
     }
 
     pub fn env(&self) -> &Env {
-        self.for_group.env()
+        self.group_client.env()
     }
 
     /// Changes the state, and wakes all waiters.
-    pub fn change<T>(&self, change: impl FnOnce(&mut ConsumerStanding) -> T) -> T {
+    pub fn change<T>(&self, change: impl FnOnce(&mut GroupConsumerState) -> T) -> T {
         let outcome = change(&mut self.state.lock());
         self.changed.notify_waiters();
         outcome
@@ -193,7 +193,7 @@ impl ConsumerCore {
     pub async fn wait<T>(
         &self,
         deadline: Instant,
-        mut look: impl FnMut(&mut ConsumerStanding) -> Option<T>,
+        mut look: impl FnMut(&mut GroupConsumerState) -> Option<T>,
     ) -> Option<T> {
         loop {
             let mut changed = pin!(self.changed.notified());
@@ -207,7 +207,7 @@ impl ConsumerCore {
     }
 }
 
-impl ConsumerStanding {
+impl GroupConsumerState {
     /// True while no records may be taken, because the partitions may be about to be reassigned.
     pub fn is_paused(&self) -> bool {
         self.must_rejoin || self.is_joining
@@ -222,14 +222,14 @@ impl ConsumerStanding {
     }
 
     /// Revokes the partitions that are not in `kept`.
-    pub fn revoke_but(&mut self, kept: &BTreeSet<PartitionName>) {
+    pub fn revoke_all_except(&mut self, kept: &BTreeSet<PartitionName>) {
         self.revoked.extend(self.cursors.keys().filter(|name| !kept.contains(name)).cloned());
         self.cursors.retain(|name, _| kept.contains(name));
     }
 
     /// Gives up the generation and its partitions.
     pub fn resign(&mut self) {
-        self.revoke_but(&BTreeSet::new());
+        self.revoke_all_except(&BTreeSet::new());
         self.generation = None;
         self.must_rejoin = self.interest.is_some();
     }
@@ -246,7 +246,7 @@ impl PartitionCursor {
     }
 
     /// The position, if it is known.
-    pub fn handed_out(&self) -> Option<Offset> {
+    pub fn known_position(&self) -> Option<Offset> {
         match self.position {
             CursorPosition::At(offset) => Some(offset),
             _ => None,
@@ -255,12 +255,12 @@ impl PartitionCursor {
 
     /// The position, if it is known and differs from the group's committed offset.
     pub fn owed(&self) -> Option<Offset> {
-        self.handed_out().filter(|offset| self.committed != Some(*offset))
+        self.known_position().filter(|offset| self.committed != Some(*offset))
     }
 
     /// Like [`PartitionCursor::owed`], but excludes the records of the latest read, which may still be in transit.
     pub fn overdue(&self) -> Option<Offset> {
-        self.dealt_with.filter(|offset| self.committed != Some(*offset))
+        self.processed_offset.filter(|offset| self.committed != Some(*offset))
     }
 
     /// The offset to fetch from, if the position is known and nothing is buffered.

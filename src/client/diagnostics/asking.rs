@@ -9,11 +9,11 @@ use crate::client::KafkaClient;
 use crate::error::{ClientError, Refusal};
 use crate::retry::is_retriable;
 use crate::routes::Destination;
-use ottla_admin::framing::{ADMIN_API, ResponseHead, join_request};
-use ottla_admin::{AdminRequest, Gathered, SilentNode};
+use ottla_admin::framing::{ADMIN_API, ResponseHead, encode_request_body};
+use ottla_admin::{AdminRequest, BrokerResponses, UnresponsiveNode};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
-use ottla_peer::PeerFailed;
+use ottla_peer::PeerRequestError;
 
 /// How long [`KafkaClient::ask_all`] waits for a broker.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -27,16 +27,16 @@ impl KafkaClient {
 
     /// Sends the request to all live brokers concurrently, without retries. A broker that fails or takes more than 3
     /// seconds is listed as `silent`. The call fails only if no broker responds.
-    pub async fn ask_all<I: AdminRequest>(&self, request: &I) -> Result<Gathered<I::Answer>, ClientError> {
+    pub async fn ask_all<I: AdminRequest>(&self, request: &I) -> Result<BrokerResponses<I::Answer>, ClientError> {
         let body = encode_request(request)?;
-        self.gather(|node| self.query_briefly::<I>(node, body.clone())).await
+        self.gather(|node| self.query_with_short_timeout::<I>(node, body.clone())).await
     }
 
     /// Like [`KafkaClient::ask_all`], but runs `ask` for each broker.
     pub(super) async fn gather<T, F: Future<Output = Result<T, ClientError>>>(
         &self,
         ask: impl Fn(BrokerId) -> F,
-    ) -> Result<Gathered<T>, ClientError> {
+    ) -> Result<BrokerResponses<T>, ClientError> {
         let mut nodes: Vec<i32> = self.metadata(Some(&[])).await?.brokers.iter().map(|it| it.node_id.0).collect();
         nodes.sort_unstable();
         let outcomes = join_all(nodes.iter().map(|node| ask(BrokerId(*node)))).await;
@@ -53,11 +53,11 @@ impl KafkaClient {
             let error = failures.into_iter().map(|(_, error)| error).min_by_key(|error| is_retriable(error.code()));
             return Err(error.unwrap_or_else(|| unavailable("the cluster has no live brokers".into())));
         }
-        let silent = failures.into_iter().map(|(node, error)| SilentNode { node, why: error.into() }).collect();
-        Ok(Gathered { answers: responses, silent })
+        let silent = failures.into_iter().map(|(node, error)| UnresponsiveNode { node, why: error.into() }).collect();
+        Ok(BrokerResponses { answers: responses, silent })
     }
 
-    pub(super) async fn query_briefly<I: AdminRequest>(
+    pub(super) async fn query_with_short_timeout<I: AdminRequest>(
         &self,
         node: BrokerId,
         body: Bytes,
@@ -71,7 +71,8 @@ impl KafkaClient {
     async fn send_once<I: AdminRequest>(&self, to: Destination<'_>, body: Bytes) -> Result<I::Answer, ClientError> {
         let broker = self.routes.find(to, self.request_timeout).await?;
         let unreadable = |why: &str| {
-            let failure = PeerFailed::Unanswered(format!("{}: cannot decode the response: {why}", broker.address));
+            let failure =
+                PeerRequestError::Unanswered(format!("{}: cannot decode the response: {why}", broker.address));
             ClientError::NoResponse { broker: broker.clone(), api: ADMIN_API, failure }
         };
         let response = self.negotiator.send_admin_request(&broker, body, self.request_timeout).await;
@@ -96,7 +97,7 @@ impl KafkaClient {
 
 pub(super) fn encode_request<I: AdminRequest>(request: &I) -> Result<Bytes, ClientError> {
     let json = serde_json::to_vec(request).map_err(|why| ClientError::Invalid(why.to_string()))?;
-    Ok(join_request(I::NAME, &json).into())
+    Ok(encode_request_body(I::NAME, &json).into())
 }
 
 fn unavailable(why: String) -> ClientError {

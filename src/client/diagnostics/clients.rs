@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use crate::client::KafkaClient;
 use crate::error::ClientError;
-use ottla_admin::SilentNode;
+use ottla_admin::UnresponsiveNode;
 use ottla_admin::clients::{ClientsRequest, ConnectedClient};
 
 #[derive(Clone, Debug, Serialize)]
@@ -15,7 +15,7 @@ pub struct ConnectedClients {
     pub is_everybodys: bool,
     /// True if a node has more connections than it keeps track of, or may have missed a client of the topic.
     pub has_more: bool,
-    pub silent: Vec<SilentNode>,
+    pub silent: Vec<UnresponsiveNode>,
 }
 
 impl KafkaClient {

@@ -10,11 +10,11 @@ use crate::error::ClientError;
 use crate::routes::{CoordinatorType, Destination};
 use ottla_admin::group_pages::{GroupCounts, GroupPage, GroupPageRequest};
 use ottla_admin::groups::{GroupDetails, GroupOverview, InspectGroup, LagHistoryRequest, ListGroupOverviews};
-use ottla_admin::{Gathered, SilentNode};
+use ottla_admin::{BrokerResponses, UnresponsiveNode};
 use ottla_base::ids::BrokerId;
 
 /// The most rows that are requested from one broker at a time.
-const ROWS_A_REQUEST: usize = 20_000;
+const ROWS_PER_REQUEST: usize = 20_000;
 const LOADING: &str = "the coordinator is still loading some groups";
 
 /// The groups of a cluster.
@@ -23,7 +23,7 @@ pub struct GroupOverviews {
     /// Sorted by group ID.
     pub groups: Vec<GroupOverview>,
     /// The brokers whose groups are missing, entirely or in part.
-    pub silent: Vec<SilentNode>,
+    pub silent: Vec<UnresponsiveNode>,
 }
 
 impl KafkaClient {
@@ -58,10 +58,11 @@ pub async fn group_rows(
     let mut found = GroupOverviews::default();
     let mut passed = 0;
     loop {
-        request.limit = ROWS_A_REQUEST.min(rows.end - passed);
-        let Gathered { answers: responses, silent } = client.gather(|node| page_of(client, node, &request)).await?;
+        request.limit = ROWS_PER_REQUEST.min(rows.end - passed);
+        let BrokerResponses { answers: responses, silent } =
+            client.gather(|node| fetch_page(client, node, &request)).await?;
         let loading = responses.iter().filter(|(_, page)| page.is_loading);
-        let loading = loading.map(|(node, _)| SilentNode { node: *node, why: LOADING.into() });
+        let loading = loading.map(|(node, _)| UnresponsiveNode { node: *node, why: LOADING.into() });
         found.silent.extend(silent.into_iter().chain(loading));
         let page = GroupPage::join(&request, responses.into_iter().map(|(_, page)| page).collect());
         let count = page.groups.len();
@@ -77,11 +78,15 @@ pub async fn group_rows(
 }
 
 /// Requests one page from a broker. A broker that predates pagination sends its whole list.
-async fn page_of(client: &KafkaClient, node: BrokerId, request: &GroupPageRequest) -> Result<GroupPage, ClientError> {
-    match client.query_briefly::<GroupPageRequest>(node, encode_request(request)?).await {
+async fn fetch_page(
+    client: &KafkaClient,
+    node: BrokerId,
+    request: &GroupPageRequest,
+) -> Result<GroupPage, ClientError> {
+    match client.query_with_short_timeout::<GroupPageRequest>(node, encode_request(request)?).await {
         Err(error) if error.lacks_facts() => {
             let all = encode_request(&ListGroupOverviews { topic: request.topic.clone() })?;
-            let all = client.query_briefly::<ListGroupOverviews>(node, all).await?;
+            let all = client.query_with_short_timeout::<ListGroupOverviews>(node, all).await?;
             let mut page = GroupPage { is_loading: all.is_loading || all.left_out > 0, ..GroupPage::default() };
             page.add(request, all.groups);
             Ok(page)

@@ -14,26 +14,26 @@ use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::FetchTopic;
 use serde::Serialize;
 
-use super::key_sample::{CountedKey, KeyCounts, SampledStretch, stretches};
-use super::loads::{PartitionSkew, RECORDS_TO_JUDGE, percent};
+use super::key_sample::{CountedKey, KeyCounts, SampledRange, sample_ranges};
+use super::loads::{PartitionSkew, SKEW_RECORDS_MIN, percent};
 use crate::client::{KafkaClient, client_blocking};
 use crate::error::{ClientError, Refusal};
-use crate::fetcher::{CONSUMER, EARLIEST, FETCH_VERSIONS, FetchedBatches, LATEST, Visible, stored_batches};
+use crate::fetcher::{CONSUMER, EARLIEST, FETCH_VERSIONS, FetchedBatches, IsolationLevel, LATEST, stored_batches};
 use crate::leaders::PartitionName;
 use crate::retry::RetryPolicy;
 use crate::routes::Destination;
 use crate::text::text;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex};
-use ottla_base::phrases::{counted, printable, time_span};
+use ottla_base::phrases::{counted, format_duration, printable};
 
 /// The sample covers the first of these time windows that has enough records, or else all stored records.
 const WINDOWS_MS: [i64; 2] = [5 * 60_000, 60 * 60_000];
 const KEYS_SHOWN: usize = 20;
 /// A key is hot if it has at least this share of the records, and also three times the mean of the other keys.
-const HOT_SHARE: f64 = 0.1;
-const STRETCH_BYTES: i32 = 128 << 10;
-const FETCHES_AT_ONCE: usize = 4;
+const HOT_FRACTION: f64 = 0.1;
+const SAMPLE_RANGE_BYTES: i32 = 128 << 10;
+const CONCURRENT_FETCHES: usize = 4;
 /// The timeout for each request, and for all fetches together.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -76,8 +76,8 @@ pub async fn range_keys(
     partition: PartitionIndex,
     offsets: Range<Offset>,
 ) -> Result<HotKeys, ClientError> {
-    let all = stretches(&BTreeMap::from([(partition, offsets)]));
-    let step = all.len().div_ceil(FETCHES_AT_ONCE).max(1);
+    let all = sample_ranges(&BTreeMap::from([(partition, offsets)]));
+    let step = all.len().div_ceil(CONCURRENT_FETCHES).max(1);
     client.for_sampling().count_keys(topic, all.into_iter().step_by(step).collect(), HotKeys::default()).await
 }
 
@@ -89,7 +89,7 @@ impl KafkaClient {
         let recent = client.recent_offsets(topic, &mut found).await?;
         found.offsets = recent.iter().map(|(partition, range)| (*partition, range.end.abs_diff(range.start))).collect();
         found.skew = PartitionSkew::of(found.offsets.iter().map(|(partition, count)| (*partition, *count as f64)));
-        client.count_keys(topic, stretches(&recent), found).await
+        client.count_keys(topic, sample_ranges(&recent), found).await
     }
 
     fn for_sampling(&self) -> KafkaClient {
@@ -101,13 +101,13 @@ impl KafkaClient {
     async fn count_keys(
         &self,
         topic: &str,
-        stretches: Vec<SampledStretch>,
+        sample_ranges: Vec<SampledRange>,
         mut found: HotKeys,
     ) -> Result<HotKeys, ClientError> {
-        let fetches: Vec<_> = stretches.into_iter().map(|one| self.fetch_stretch(topic, one)).collect();
+        let fetches: Vec<_> = sample_ranges.into_iter().map(|one| self.fetch_sample_range(topic, one)).collect();
         let planned = fetches.len();
         let deadline = self.env().now() + RESPONSE_TIMEOUT;
-        let mut fetches = stream::iter(fetches).buffered(FETCHES_AT_ONCE);
+        let mut fetches = stream::iter(fetches).buffered(CONCURRENT_FETCHES);
         let mut counts = KeyCounts::default();
         let mut read = 0;
         let time_left = || deadline.saturating_duration_since(self.env().now());
@@ -148,7 +148,7 @@ impl KafkaClient {
             let range = |start: Offset, end: Offset| if start < 0 { end..end } else { start.min(end)..end };
             recent = starts.into_iter().map(|(index, start)| (index, range(start, ends[&index]))).collect();
             found.window_ms = window_ms;
-            if recent.values().map(|range| (range.end - range.start) as f64).sum::<f64>() >= RECORDS_TO_JUDGE {
+            if recent.values().map(|range| (range.end - range.start) as f64).sum::<f64>() >= SKEW_RECORDS_MIN {
                 break;
             }
         }
@@ -168,7 +168,7 @@ impl KafkaClient {
         let times = partitions.iter().map(|partition| (PartitionName::new(topic, *partition), time)).collect();
         let mut offsets = BTreeMap::new();
         let mut failure = None;
-        for (name, offset) in self.offsets_at(&times, Visible::Everything).await {
+        for (name, offset) in self.offsets_at(&times, IsolationLevel::Everything).await {
             match offset {
                 Ok(offset) => drop(offsets.insert(name.partition, offset)),
                 Err(error) => failure = Some(error),
@@ -177,18 +177,18 @@ impl KafkaClient {
         failure.filter(|_| offsets.is_empty()).map_or(Ok(offsets), Err)
     }
 
-    async fn fetch_stretch(
+    async fn fetch_sample_range(
         &self,
         topic: &str,
-        stretch: SampledStretch,
-    ) -> (SampledStretch, Result<Bytes, ClientError>) {
+        stretch: SampledRange,
+    ) -> (SampledRange, Result<Bytes, ClientError>) {
         let requested = stored_batches(stretch.partition)
             .with_fetch_offset(stretch.offsets.start)
-            .with_partition_max_bytes(STRETCH_BYTES);
+            .with_partition_max_bytes(SAMPLE_RANGE_BYTES);
         let requested = FetchTopic::default().with_topic(text(topic).into()).with_partitions(vec![requested]);
         let request = FetchRequest::default()
             .with_replica_id(CONSUMER)
-            .with_max_bytes(STRETCH_BYTES)
+            .with_max_bytes(SAMPLE_RANGE_BYTES)
             .with_session_epoch(-1)
             .with_topics(vec![requested]);
         let fetched = self.call(Destination::Leader(topic, stretch.partition), FETCH_VERSIONS, &request, |response| {
@@ -211,7 +211,8 @@ impl HotKeys {
     pub fn basis(&self) -> String {
         let sampled = counted(self.sampled, "record");
         let offsets = counted(self.offsets.values().sum::<u64>(), "offset");
-        let time = self.window_ms.map_or("in the topic".into(), |ms| format!("written in the last {}", time_span(ms)));
+        let time =
+            self.window_ms.map_or("in the topic".into(), |ms| format!("written in the last {}", format_duration(ms)));
         let gap = self.incomplete.as_ref().map(|why| format!(". The sample is incomplete: {why}")).unwrap_or_default();
         format!("Based on a sample of {sampled} from the {offsets} {time}{gap}")
     }
@@ -226,7 +227,7 @@ impl HotKeys {
         let keys = keys.into_iter().take(KEYS_SHOWN).map(|(key, tally)| {
             let share = tally.estimated / all;
             let others = (1.0 - keyless_share - share) / (distinct_keys.max(2) - 1) as f64;
-            let is_hot = share >= HOT_SHARE && share >= 3.0 * others && tally.seen >= 10;
+            let is_hot = share >= HOT_FRACTION && share >= 3.0 * others && tally.seen >= 10;
             let partitions = tally.partitions.into_iter().collect();
             FrequentKey { key: key_text(&key), share, seen: tally.seen, partitions, is_hot }
         });
@@ -287,7 +288,7 @@ mod tests {
         keys.iter().for_each(|(key, count)| (0..*count).for_each(|_| builder.push(0, *key, None, &[])));
         let mut counts = KeyCounts::default();
         let all = keys.iter().map(|(_, count)| count).sum::<u64>();
-        counts.add(&SampledStretch { partition: 1, offsets: 0..all as i64, weight: all as f64 }, builder.build());
+        counts.add(&SampledRange { partition: 1, offsets: 0..all as i64, weight: all as f64 }, builder.build());
         HotKeys { offsets: BTreeMap::from([(0, 0), (1, all)]), ..HotKeys::default() }.with_keys(counts)
     }
 

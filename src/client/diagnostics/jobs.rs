@@ -5,20 +5,22 @@ use std::time::Duration;
 use crate::client::KafkaClient;
 use crate::error::ClientError;
 use crate::routes::Destination;
-use ottla_admin::jobs::{JobAction, JobList, JobPageRequest, JobsRequest, KeysRequest, NodeKeys, StartJob, to_hex};
-use ottla_admin::{Gathered, SilentNode};
+use ottla_admin::jobs::{
+    EncryptionStatusRequest, JobAction, JobList, JobPageRequest, JobsRequest, NodeEncryptionStatus, StartJob, to_hex,
+};
+use ottla_admin::{BrokerResponses, UnresponsiveNode};
 use ottla_base::ids::KafkaUuid;
 use ottla_records::key_hash;
 
 /// How long a new job may take to reach the responsive brokers.
-const SPREAD_TIMEOUT: Duration = Duration::from_secs(10);
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A job that the cluster has accepted.
 #[derive(Clone, Debug)]
 pub struct StartedJob {
     pub id: u32,
     /// The live brokers that have not confirmed the job. No other broker serves a record that the job erases.
-    pub unconfirmed: Vec<SilentNode>,
+    pub unconfirmed: Vec<UnresponsiveNode>,
 }
 
 impl KafkaClient {
@@ -33,15 +35,16 @@ impl KafkaClient {
         let hashes = keys.iter().map(|key| to_hex(key_hash(salt, key))).collect();
         let job = StartJob { salt: to_hex(salt), action, topic: topic.to_owned(), hashes };
         let id = self.ask(Destination::Any, &job).await?;
-        let deadline = self.env().now() + SPREAD_TIMEOUT;
+        let deadline = self.env().now() + PROPAGATION_TIMEOUT;
         loop {
-            let Gathered { answers: responses, silent: mut unconfirmed } =
+            let BrokerResponses { answers: responses, silent: mut unconfirmed } =
                 self.ask_all(&JobsRequest { id: Some(id) }).await?;
             let behind = responses.iter().filter(|(_, list)| list.in_effect < id);
             let silent = unconfirmed.len();
-            unconfirmed.extend(
-                behind.map(|(node, _)| SilentNode { node: *node, why: "the node has not received the job yet".into() }),
-            );
+            unconfirmed.extend(behind.map(|(node, _)| UnresponsiveNode {
+                node: *node,
+                why: "the node has not received the job yet".into(),
+            }));
             if unconfirmed.len() == silent || self.env().now() >= deadline {
                 return Ok(StartedJob { id, unconfirmed });
             }
@@ -55,8 +58,8 @@ impl KafkaClient {
     }
 
     /// Returns each live broker's root key and the encryption progress of its topics.
-    pub async fn keys(&self) -> Result<Gathered<NodeKeys>, ClientError> {
-        self.ask_all(&KeysRequest {}).await
+    pub async fn keys(&self) -> Result<BrokerResponses<NodeEncryptionStatus>, ClientError> {
+        self.ask_all(&EncryptionStatusRequest {}).await
     }
 }
 

@@ -8,11 +8,11 @@ use serde::Serialize;
 use crate::client::KafkaClient;
 use crate::error::ClientError;
 use ottla_admin::loads::{PartitionLoad, PartitionLoadsRequest, TopicLoad, TopicLoadsRequest};
-use ottla_admin::{Gathered, SilentNode};
+use ottla_admin::{BrokerResponses, UnresponsiveNode};
 use ottla_base::ids::PartitionIndex;
 
 /// With fewer records than this, an uneven distribution can be due to chance.
-pub(super) const RECORDS_TO_JUDGE: f64 = 100.0;
+pub(super) const SKEW_RECORDS_MIN: f64 = 100.0;
 /// The shortest window over which a broker measures a rate, once it has been running that long.
 const RATE_WINDOW_S: f64 = 10.0;
 
@@ -20,7 +20,7 @@ const RATE_WINDOW_S: f64 = 10.0;
 #[derive(Clone, Default, Debug, Serialize)]
 pub struct TopicLoads {
     pub topics: BTreeMap<String, TopicLoad>,
-    pub silent: Vec<SilentNode>,
+    pub silent: Vec<UnresponsiveNode>,
 }
 
 /// The load of one topic's partitions, excluding those without a responsive leader.
@@ -30,7 +30,7 @@ pub struct PartitionLoads {
     pub total: TopicLoad,
     /// Computed from the records arriving now or, if there are too few, from the stored offsets.
     pub skew: Option<PartitionSkew>,
-    pub silent: Vec<SilentNode>,
+    pub silent: Vec<UnresponsiveNode>,
 }
 
 /// How far the busiest partition's record count exceeds that of the others.
@@ -48,7 +48,7 @@ pub struct PartitionSkew {
 impl KafkaClient {
     /// Returns the size and traffic of every topic, with one request per broker.
     pub async fn topic_loads(&self) -> Result<TopicLoads, ClientError> {
-        let Gathered { answers: responses, silent } = self.ask_all(&TopicLoadsRequest {}).await?;
+        let BrokerResponses { answers: responses, silent } = self.ask_all(&TopicLoadsRequest {}).await?;
         let mut topics = BTreeMap::<String, TopicLoad>::new();
         for (topic, load) in responses.into_iter().flat_map(|(_, loads)| loads) {
             topics.entry(topic).or_default().add(&load);
@@ -58,7 +58,7 @@ impl KafkaClient {
 
     /// Returns the offsets, size and traffic of each partition of a topic. Empty if the topic does not exist.
     pub async fn partition_loads(&self, topic: &str) -> Result<PartitionLoads, ClientError> {
-        let Gathered { answers: responses, silent } =
+        let BrokerResponses { answers: responses, silent } =
             self.ask_all(&PartitionLoadsRequest { topic: topic.to_owned() }).await?;
         let loads = responses.into_iter().flat_map(|(_, loads)| loads);
         let partitions: BTreeMap<_, _> = loads.map(|load| (load.partition, load)).collect();
@@ -77,7 +77,7 @@ impl PartitionSkew {
         let partitions = records.clone().count();
         let all = records.clone().map(|(_, count)| count).sum::<f64>();
         let (partition, most) = records.reduce(|most, next| if next.1 > most.1 { next } else { most })?;
-        (partitions > 1 && all >= RECORDS_TO_JUDGE).then(|| {
+        (partitions > 1 && all >= SKEW_RECORDS_MIN).then(|| {
             let others = (all - most) / (partitions - 1) as f64;
             let is_skewed = most >= 2.0 * others && most >= others + 5.0 * others.sqrt() + 5.0;
             PartitionSkew { partition, share: most / all, partitions, is_skewed }

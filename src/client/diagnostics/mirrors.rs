@@ -9,7 +9,7 @@ use crate::error::ClientError;
 use ottla_admin::mirrors::{
     MirrorDetails, MirrorState, MirroredPartitionStatus, MirroredTopicStatus, MirrorsReport, MirrorsRequest,
 };
-use ottla_admin::{Gathered, SilentNode};
+use ottla_admin::{BrokerResponses, UnresponsiveNode};
 use ottla_base::ids::Offset;
 
 /// The mirrors of a cluster. States come from the broker with the newest metadata, and progress from each partition
@@ -18,12 +18,12 @@ use ottla_base::ids::Offset;
 pub struct ClusterMirrors {
     pub metadata_offset: Offset,
     pub mirrors: Vec<MirrorDetails>,
-    pub silent: Vec<SilentNode>,
+    pub silent: Vec<UnresponsiveNode>,
 }
 
 /// The progress of one or more partitions. `None` means unknown, and a total is known only if all its parts are.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct MirrorFigures {
+pub struct MirrorProgressStats {
     /// For several partitions, the first of FAILED, MIRRORING, PAUSED, STOPPING and STOPPED that any of them has.
     pub state: MirrorState,
     pub source_end: Option<Offset>,
@@ -41,7 +41,7 @@ impl KafkaClient {
 }
 
 impl ClusterMirrors {
-    fn joined(Gathered { answers: mut responses, silent }: Gathered<MirrorsReport>) -> ClusterMirrors {
+    fn joined(BrokerResponses { answers: mut responses, silent }: BrokerResponses<MirrorsReport>) -> ClusterMirrors {
         responses.sort_by_key(|(_, report)| report.metadata_offset);
         let MirrorsReport { metadata_offset, mut mirrors } = responses.pop().unwrap_or_default().1;
         // If two brokers both claim to be the leader, the one with the newer metadata wins.
@@ -54,15 +54,21 @@ impl ClusterMirrors {
     }
 }
 
-impl MirrorFigures {
-    pub fn of_partition(partition: &MirroredPartitionStatus) -> MirrorFigures {
+impl MirrorProgressStats {
+    pub fn of_partition(partition: &MirroredPartitionStatus) -> MirrorProgressStats {
         let state = partition.state;
         let progress = partition.progress.as_ref();
         if state == MirrorState::Stopped {
             let end = partition.stop_offset.filter(|offset| *offset >= 0);
-            return MirrorFigures { state, source_end: partition.late_end, end, lag: Some(0), behind_ms: Some(0) };
+            return MirrorProgressStats {
+                state,
+                source_end: partition.late_end,
+                end,
+                lag: Some(0),
+                behind_ms: Some(0),
+            };
         }
-        MirrorFigures {
+        MirrorProgressStats {
             state,
             source_end: progress.and_then(|progress| progress.source_end),
             end: progress.map(|progress| progress.high_watermark),
@@ -73,10 +79,10 @@ impl MirrorFigures {
 
     /// Aggregates all partitions of these topics: the totals, and the longest time behind. Stopped partitions add no
     /// lag.
-    pub fn of_topics<'a>(topics: impl IntoIterator<Item = &'a MirroredTopicStatus>) -> Option<MirrorFigures> {
+    pub fn of_topics<'a>(topics: impl IntoIterator<Item = &'a MirroredTopicStatus>) -> Option<MirrorProgressStats> {
         let sum = |one: Option<i64>, other: Option<i64>| Some(one?.saturating_add(other?));
         let partitions = topics.into_iter().flat_map(|topic| &topic.partitions);
-        partitions.map(MirrorFigures::of_partition).reduce(|one, other| MirrorFigures {
+        partitions.map(MirrorProgressStats::of_partition).reduce(|one, other| MirrorProgressStats {
             state: std::cmp::min_by_key(one.state, other.state, |state| (*state != MirrorState::Failed, *state)),
             source_end: sum(one.source_end, other.source_end),
             end: sum(one.end, other.end),
@@ -114,8 +120,8 @@ mod tests {
     }
 
     fn state_and_lag(responses: Vec<(i32, MirrorsReport)>) -> (MirrorState, Option<i64>) {
-        let joined = ClusterMirrors::joined(Gathered { answers: responses, silent: Vec::new() });
-        MirrorFigures::of_topics(&joined.mirrors[0].topics).map(|figures| (figures.state, figures.lag)).unwrap()
+        let joined = ClusterMirrors::joined(BrokerResponses { answers: responses, silent: Vec::new() });
+        MirrorProgressStats::of_topics(&joined.mirrors[0].topics).map(|figures| (figures.state, figures.lag)).unwrap()
     }
 
     #[test]

@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use ottla_admin::nodes::{
-    ClusterSurvey, DiskStatus, NodeCondition, NodeDiagnostics, SurveyedBroker, TroubledPartition, TroubledPartitions,
+    BrokerSummary, ClusterSummary, DiskStatus, NodeCondition, NodeDiagnostics, UnhealthyPartition, UnhealthyPartitions,
 };
 use ottla_base::phrases::{byte_size, counted};
 
 /// A disk is nearly full when its free space is below both this fraction of its size and this number of bytes.
-const FREE_SHARE_MIN: f64 = 0.05;
+const FREE_FRACTION_MIN: f64 = 0.05;
 const FREE_BYTES_MIN: u64 = 10 << 30;
 /// A sentence lists at most this many nodes. Beyond that, it gives their count.
 const NODES_NAMED_MAX: usize = 4;
@@ -21,13 +21,13 @@ const CATCHING_UP: &str = "catching_up";
 const VOTER_SILENT: &str = "voter_silent";
 const DISK_STALLED: &str = "disk_stalled";
 /// The conditions whose details differ from node to node.
-const OF_ONE_NODE: [&str; 6] =
+const PER_NODE_CONDITIONS: [&str; 6] =
     [DISK_STALLED, "disk_probation", "records_unreadable", "index_damaged", "replica_damaged", "task_panicked"];
 
 /// The health of a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum ClusterGrade {
+pub enum ClusterHealthLevel {
     Well,
     /// Clients are served, but something needs attention.
     Degraded,
@@ -38,13 +38,13 @@ pub enum ClusterGrade {
 /// One problem in a cluster.
 #[derive(Clone, Debug, Serialize)]
 pub struct ClusterProblem {
-    pub grade: ClusterGrade,
+    pub grade: ClusterHealthLevel,
     pub subject: ProblemSubject,
     /// None of the texts ends with a period.
     pub sentence: String,
     pub details: Vec<String>,
     /// Some of the affected partitions, each from a different topic.
-    pub partitions: Vec<TroubledPartition>,
+    pub partitions: Vec<UnhealthyPartition>,
     pub advice: String,
 }
 
@@ -61,14 +61,14 @@ pub enum ProblemSubject {
 #[derive(Clone, Debug, Serialize)]
 pub struct NodeOverview {
     pub id: i32,
-    pub standing: NodeStanding,
+    pub standing: NodeServingState,
     /// Why the node is unresponsive or not ready.
     pub why: Option<String>,
     pub address: Option<String>,
     pub is_controller: bool,
     pub is_silent_voter: bool,
     /// `None` for a node that is not a broker.
-    pub broker: Option<SurveyedBroker>,
+    pub broker: Option<BrokerSummary>,
     /// The status that the node reported, except for its disks.
     pub facts: Option<NodeDiagnostics>,
     pub disks: Vec<DiskStatus>,
@@ -77,7 +77,7 @@ pub struct NodeOverview {
 /// Whether a node is serving requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum NodeStanding {
+pub enum NodeServingState {
     Up,
     NotReady,
     Stopping,
@@ -92,13 +92,13 @@ pub enum NodeStanding {
 /// The inputs from which problems are detected.
 pub(super) struct ProblemFinder<'a> {
     pub nodes: &'a [NodeOverview],
-    pub survey: &'a ClusterSurvey,
+    pub survey: &'a ClusterSummary,
     pub has_quorum: bool,
     pub lost_quorum: Option<&'a str>,
 }
 
 impl NodeOverview {
-    pub(super) fn new(id: i32, standing: NodeStanding) -> NodeOverview {
+    pub(super) fn new(id: i32, standing: NodeServingState) -> NodeOverview {
         let (why, address, is_controller, is_silent_voter, broker, facts, disks) = Default::default();
         NodeOverview { id, standing, why, address, is_controller, is_silent_voter, broker, facts, disks }
     }
@@ -106,13 +106,13 @@ impl NodeOverview {
     /// The node's state, as shown in tables.
     pub fn state(&self) -> &'static str {
         match self.standing {
-            NodeStanding::Up if self.condition(CATCHING_UP).is_some() => "catching up",
-            NodeStanding::Up => "up",
-            NodeStanding::NotReady => "not ready",
-            NodeStanding::Stopping => "stopping",
-            NodeStanding::Silent => "unresponsive",
-            NodeStanding::Fenced => "down",
-            NodeStanding::Unknown => "unknown",
+            NodeServingState::Up if self.condition(CATCHING_UP).is_some() => "catching up",
+            NodeServingState::Up => "up",
+            NodeServingState::NotReady => "not ready",
+            NodeServingState::Stopping => "stopping",
+            NodeServingState::Silent => "unresponsive",
+            NodeServingState::Fenced => "down",
+            NodeServingState::Unknown => "unknown",
         }
     }
 
@@ -146,18 +146,21 @@ impl NodeOverview {
 }
 
 /// Returns a disk's state, as shown in tables, and its severity.
-pub fn disk_state(disk: &DiskStatus) -> (&'static str, ClusterGrade) {
-    let is_short = |(free, total): (u64, u64)| free < FREE_BYTES_MIN && (free as f64) < total as f64 * FREE_SHARE_MIN;
+pub fn disk_state(disk: &DiskStatus) -> (&'static str, ClusterHealthLevel) {
+    let is_short =
+        |(free, total): (u64, u64)| free < FREE_BYTES_MIN && (free as f64) < total as f64 * FREE_FRACTION_MIN;
     match disk {
-        DiskStatus { is_offline: true, .. } => ("offline", ClusterGrade::Degraded),
-        DiskStatus { is_full: true, .. } => ("full", ClusterGrade::Impaired),
-        _ if disk.free_bytes.zip(disk.total_bytes).is_some_and(is_short) => ("nearly full", ClusterGrade::Degraded),
-        _ => ("online", ClusterGrade::Well),
+        DiskStatus { is_offline: true, .. } => ("offline", ClusterHealthLevel::Degraded),
+        DiskStatus { is_full: true, .. } => ("full", ClusterHealthLevel::Impaired),
+        _ if disk.free_bytes.zip(disk.total_bytes).is_some_and(is_short) => {
+            ("nearly full", ClusterHealthLevel::Degraded)
+        }
+        _ => ("online", ClusterHealthLevel::Well),
     }
 }
 
 impl ClusterProblem {
-    fn new(grade: ClusterGrade, subject: ProblemSubject, sentence: String, advice: &str) -> ClusterProblem {
+    fn new(grade: ClusterHealthLevel, subject: ProblemSubject, sentence: String, advice: &str) -> ClusterProblem {
         ClusterProblem { grade, subject, sentence, details: Vec::new(), partitions: Vec::new(), advice: advice.into() }
     }
 }
@@ -176,19 +179,19 @@ impl ProblemFinder<'_> {
         let condition = cut_off.first().and_then(|node| node.condition(NO_CONTROLLER));
         let details = condition.map(|condition| condition.details.as_str()).or(self.lost_quorum)?;
         let (grade, sentence, advice) = if self.has_quorum {
-            let sentence = format!("{} cannot reach the active controller", capital(named(&cut_off)));
-            (ClusterGrade::Degraded, sentence, "Check the network and the controller listener")
+            let sentence = format!("{} cannot reach the active controller", capitalize(named(&cut_off)));
+            (ClusterHealthLevel::Degraded, sentence, "Check the network and the controller listener")
         } else {
             let sentence = "The quorum is lost: leaders cannot be elected and topics cannot be changed".into();
-            (ClusterGrade::Impaired, sentence, "Start the missing controllers: a majority of voters is required")
+            (ClusterHealthLevel::Impaired, sentence, "Start the missing controllers: a majority of voters is required")
         };
         let problem = ClusterProblem::new(grade, ProblemSubject::Nodes, sentence, advice);
         Some(ClusterProblem { details: vec![details.to_owned()], ..problem })
     }
 
     fn partitions(&self) -> impl Iterator<Item = ClusterProblem> {
-        use ClusterGrade::{Degraded, Impaired};
-        let ClusterSurvey { offline, under_min_isr, under_replicated, .. } = self.survey;
+        use ClusterHealthLevel::{Degraded, Impaired};
+        let ClusterSummary { offline, under_min_isr, under_replicated, .. } = self.survey;
         let kinds = [
             (offline, Impaired, ["is offline", "are offline"]),
             (under_min_isr, Impaired, ["is rejecting writes with acks=all", "are rejecting writes with acks=all"]),
@@ -205,21 +208,21 @@ impl ProblemFinder<'_> {
     }
 
     /// Explains why partitions are missing replicas, and what to do about it.
-    fn cause(&self, troubled: &TroubledPartitions) -> (String, &'static str) {
-        type NodeTest = fn(&NodeOverview) -> bool;
-        let causes: [(NodeTest, [&str; 2], &str); 7] = [
+    fn cause(&self, troubled: &UnhealthyPartitions) -> (String, &'static str) {
+        type NodePredicate = fn(&NodeOverview) -> bool;
+        let causes: [(NodePredicate, [&str; 2], &str); 7] = [
             (
-                |node| node.standing == NodeStanding::Fenced,
+                |node| node.standing == NodeServingState::Fenced,
                 ["is down", "are down"],
                 "Start the missing nodes; their replicas will catch up automatically",
             ),
             (
-                |node| node.standing == NodeStanding::Stopping,
+                |node| node.standing == NodeServingState::Stopping,
                 ["is stopping", "are stopping"],
                 "Do not stop any more nodes until these replicas are back in sync",
             ),
             (
-                |node| node.standing == NodeStanding::Silent,
+                |node| node.standing == NodeServingState::Silent,
                 ["is not responding", "are not responding"],
                 "Check the node's log",
             ),
@@ -258,7 +261,7 @@ impl ProblemFinder<'_> {
 
     fn disks(&self) -> impl Iterator<Item = ClusterProblem> {
         let disks = self.nodes.iter().flat_map(|node| node.disks.iter().map(|disk| (node.id, disk)));
-        disks.filter(|(_, disk)| disk_state(disk).1 > ClusterGrade::Well).map(|(node, disk)| {
+        disks.filter(|(_, disk)| disk_state(disk).1 > ClusterHealthLevel::Well).map(|(node, disk)| {
             let make_room = "Reduce the retention of large topics, delete records, or expand the disk";
             let (what, advice) = match disk.free_bytes.unwrap_or(0) {
                 _ if disk.is_offline => {
@@ -276,20 +279,20 @@ impl ProblemFinder<'_> {
     fn absent_nodes(&self) -> impl Iterator<Item = ClusterProblem> {
         self.nodes.iter().filter_map(|node| {
             let led = node.broker.as_ref().map_or(0, |broker| broker.led);
-            let mut grade = ClusterGrade::Degraded;
+            let mut grade = ClusterHealthLevel::Degraded;
             let look = "Check the node's log and network connection";
             let (what, advice) = match node.standing {
-                NodeStanding::Fenced => (
+                NodeServingState::Fenced => (
                     "is down: the controller has fenced it".into(),
                     "Start the node. If it is permanently lost, reassign its replicas and unregister it",
                 ),
-                NodeStanding::Stopping => ("is stopping".into(), "Do not stop another node until this one is back"),
-                NodeStanding::NotReady => ("is not ready".into(), look),
-                NodeStanding::Silent if led > 0 => {
-                    grade = ClusterGrade::Impaired;
+                NodeServingState::Stopping => ("is stopping".into(), "Do not stop another node until this one is back"),
+                NodeServingState::NotReady => ("is not ready".into(), look),
+                NodeServingState::Silent if led > 0 => {
+                    grade = ClusterHealthLevel::Impaired;
                     (format!("is not responding but is still the leader of {}", counted(led, "partition")), look)
                 }
-                NodeStanding::Silent if node.broker.is_some() => ("is not responding".into(), look),
+                NodeServingState::Silent if node.broker.is_some() => ("is not responding".into(), look),
                 _ if node.is_silent_voter => (
                     "is not responding, so the quorum can tolerate one fewer failure".into(),
                     "Start the node. With a dynamic quorum, you can instead remove it from the voters. Do not stop \
@@ -313,15 +316,15 @@ impl ProblemFinder<'_> {
         }
         by_name.retain(|name, _| ![NO_CONTROLLER, VOTER_SILENT].contains(name));
         by_name.into_iter().map(|(name, (condition, nodes))| {
-            let subject = capital(named(&nodes));
+            let subject = capitalize(named(&nodes));
             let several = usize::from(nodes.len() > 1);
             let sentence = match name {
                 CATCHING_UP => format!("{subject} {} catching up", ["is", "are"][several]),
                 _ => format!("{subject} {}: {}", ["reports", "report"][several], condition.text),
             };
-            let grade = if condition.is_critical { ClusterGrade::Impaired } else { ClusterGrade::Degraded };
+            let grade = if condition.is_critical { ClusterHealthLevel::Impaired } else { ClusterHealthLevel::Degraded };
             let problem = ClusterProblem::new(grade, ProblemSubject::Nodes, sentence, &condition.solution);
-            let details = match OF_ONE_NODE.contains(&name) {
+            let details = match PER_NODE_CONDITIONS.contains(&name) {
                 true => nodes.iter().flat_map(|node| node.details_of(name)).collect(),
                 false => vec![condition.details.clone()],
             };
@@ -340,7 +343,7 @@ fn named(nodes: &[&NodeOverview]) -> String {
     }
 }
 
-fn capital(mut text: String) -> String {
+fn capitalize(mut text: String) -> String {
     text.get_mut(..1).into_iter().for_each(str::make_ascii_uppercase);
     text
 }

@@ -6,20 +6,20 @@ use serde::Serialize;
 
 use crate::client::KafkaClient;
 use crate::error::ClientError;
-use ottla_admin::SilentNode;
-use ottla_admin::refusals::{RefusalsRequest, RefusedRequest};
+use ottla_admin::UnresponsiveNode;
+use ottla_admin::refusals::{RefusalsRequest, RejectedRequest};
 
 #[derive(Clone, Debug, Serialize)]
 pub struct ClusterRefusals {
     /// Most recent first. Requests that are now allowed come last.
-    pub refusals: Vec<RefusedRequest>,
+    pub refusals: Vec<RejectedRequest>,
     /// When the longest-running node started counting.
     pub since_ms: i64,
     /// False if these are only the caller's own refusals, because it lacks Describe on the cluster.
     pub is_everybodys: bool,
     /// The number of refusals that the nodes had no space to record.
     pub left_out: u64,
-    pub silent: Vec<SilentNode>,
+    pub silent: Vec<UnresponsiveNode>,
 }
 
 impl KafkaClient {
@@ -38,12 +38,12 @@ impl KafkaClient {
 }
 
 /// Merges matching rows across nodes and hosts, keeping the reason of the most recent one.
-fn joined(mut parts: Vec<RefusedRequest>) -> Vec<RefusedRequest> {
-    fn key(row: &RefusedRequest) -> [&String; 6] {
+fn joined(mut parts: Vec<RejectedRequest>) -> Vec<RejectedRequest> {
+    fn key(row: &RejectedRequest) -> [&String; 6] {
         [&row.principal, &row.client_id, &row.api, &row.resource_type, &row.resource, &row.error]
     }
     parts.sort_by(|a, b| (key(a), a.is_allowed_now, b.last_ms).cmp(&(key(b), b.is_allowed_now, a.last_ms)));
-    let mut rows: Vec<RefusedRequest> = Vec::new();
+    let mut rows: Vec<RejectedRequest> = Vec::new();
     for part in parts {
         let Some(row) = rows.last_mut().filter(|row| key(row) == key(&part)) else {
             rows.push(part);
@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     fn rows_of_several_nodes_have_the_latest_reason() {
-        let row = |resource: &str, node, at_ms: i64| RefusedRequest {
+        let row = |resource: &str, node, at_ms: i64| RejectedRequest {
             resource: resource.into(),
             count: 2,
             first_ms: at_ms,
@@ -81,8 +81,8 @@ mod tests {
             reason: at_ms.to_string(),
             ..Default::default()
         };
-        let allowed = RefusedRequest { is_allowed_now: true, ..row("c", 1, 9) };
-        let both = RefusedRequest { count: 4, first_ms: 1, nodes: vec![1, 2], ..row("b", 2, 7) };
+        let allowed = RejectedRequest { is_allowed_now: true, ..row("c", 1, 9) };
+        let both = RejectedRequest { count: 4, first_ms: 1, nodes: vec![1, 2], ..row("b", 2, 7) };
         let parts = vec![allowed.clone(), row("b", 1, 1), row("a", 1, 5), row("b", 2, 7)];
         assert_eq!(joined(parts), [both, row("a", 1, 5), allowed]);
     }

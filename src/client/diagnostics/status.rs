@@ -15,7 +15,7 @@ use crate::client::KafkaClient;
 use crate::error::ClientError;
 use crate::retry::{RetryPolicy, is_retriable};
 use crate::routes::Destination;
-use ottla_admin::nodes::{ClusterSurvey, DiskStatus, NodeStatusRequest, SurveyedBroker};
+use ottla_admin::nodes::{BrokerSummary, ClusterSummary, DiskStatus, NodeStatusRequest};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
 
@@ -27,7 +27,8 @@ impl KafkaClient {
         let cluster = self.describe_cluster().await?;
         let once = self.with_retries(RetryPolicy::NEVER).with_request_timeout(RESPONSE_TIMEOUT);
         let requested = NodeStatusRequest { with_history };
-        let replies = join_all(cluster.brokers.iter().map(|broker| once.reply_of(broker.id, &requested))).await;
+        let replies =
+            join_all(cluster.brokers.iter().map(|broker| once.query_node_status(broker.id, &requested))).await;
         let mut found =
             ClusterFindings::of(cluster.id, cluster.brokers.iter().map(|it| it.id.0).zip(replies).collect());
         if found.source != StatusSource::Facts {
@@ -36,7 +37,7 @@ impl KafkaClient {
         if found.source == StatusSource::AdminApi {
             let responding = found.replies.iter().filter(|(_, reply)| matches!(reply, NodeReply::WithoutDiagnostics));
             let responding: Vec<_> = responding.map(|(node, _)| BrokerId(*node)).collect();
-            let disks = join_all(responding.iter().map(|node| once.disks_of(*node)));
+            let disks = join_all(responding.iter().map(|node| once.query_disks(*node)));
             let through = responding.first().copied().map_or(Destination::Any, Destination::Node);
             let (disks, quorum) = join(disks, once.describe_quorum(through)).await;
             found.disks = responding.iter().map(|node| node.0).zip(disks).collect();
@@ -52,7 +53,7 @@ impl KafkaClient {
         Ok(found.judge(with_history))
     }
 
-    async fn reply_of(&self, node: BrokerId, requested: &NodeStatusRequest) -> NodeReply {
+    async fn query_node_status(&self, node: BrokerId, requested: &NodeStatusRequest) -> NodeReply {
         match self.env().timeout(RESPONSE_TIMEOUT, self.ask(Destination::Node(node), requested)).await {
             Some(Ok(Some(report))) => NodeReply::Diagnostics(Box::new(report)),
             Some(Ok(None)) => NodeReply::NotAllowed,
@@ -63,7 +64,7 @@ impl KafkaClient {
     }
 
     /// Returns a broker's disks, or an empty list if it does not report them.
-    async fn disks_of(&self, node: BrokerId) -> Vec<DiskStatus> {
+    async fn query_disks(&self, node: BrokerId) -> Vec<DiskStatus> {
         let request = DescribeLogDirsRequest::default().with_topics(None);
         let directories = self.send(Destination::Node(node), 1..=4, &request).await.unwrap_or_default().results;
         let disks = directories.into_iter().map(|directory| {
@@ -84,10 +85,10 @@ impl KafkaClient {
 
 /// Builds a survey from Metadata, which does not report fenced brokers, `min.insync.replicas`, or topics that the
 /// client may not describe.
-fn survey(live: &[BrokerDescription], topics: &[TopicDescription]) -> ClusterSurvey {
-    let surveyed = |broker: &BrokerDescription| SurveyedBroker { rack: broker.rack.clone(), ..Default::default() };
+fn survey(live: &[BrokerDescription], topics: &[TopicDescription]) -> ClusterSummary {
+    let surveyed = |broker: &BrokerDescription| BrokerSummary { rack: broker.rack.clone(), ..Default::default() };
     let brokers: BTreeMap<_, _> = live.iter().map(|broker| (broker.id.0, surveyed(broker))).collect();
-    let mut survey = ClusterSurvey { brokers, ..ClusterSurvey::default() };
+    let mut survey = ClusterSummary { brokers, ..ClusterSummary::default() };
     let (internal, of_users): (Vec<_>, Vec<_>) = topics.iter().partition(|topic| topic.is_internal);
     for topic in of_users.into_iter().chain(internal) {
         if !topic.is_internal {
@@ -96,7 +97,7 @@ fn survey(live: &[BrokerDescription], topics: &[TopicDescription]) -> ClusterSur
         }
         for partition in &topic.partitions {
             for replica in &partition.replicas {
-                let absent = || SurveyedBroker { is_fenced: true, ..SurveyedBroker::default() };
+                let absent = || BrokerSummary { is_fenced: true, ..BrokerSummary::default() };
                 let broker = survey.brokers.entry(replica.0).or_insert_with(absent);
                 broker.hosted += 1;
                 broker.led += usize::from(partition.leader == Some(*replica));

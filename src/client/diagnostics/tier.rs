@@ -9,7 +9,7 @@ use crate::error::ClientError;
 use ottla_admin::tier::{
     BucketStatus, PartitionTierStatus, TierMode, TierReport, TierRequest, TierSizes, TopicTierStatus,
 };
-use ottla_admin::{Gathered, SilentNode};
+use ottla_admin::{BrokerResponses, UnresponsiveNode};
 use ottla_base::ids::PartitionIndex;
 
 /// The topics that use the tier or are encrypted. The totals exclude partitions without a responsive leader.
@@ -23,7 +23,7 @@ pub struct TierOverview {
     /// The partitions of the requested topic.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub partitions: BTreeMap<PartitionIndex, PartitionTierStatus>,
-    pub silent: Vec<SilentNode>,
+    pub silent: Vec<UnresponsiveNode>,
 }
 
 impl KafkaClient {
@@ -39,7 +39,7 @@ impl TierOverview {
         self.bucket.is_none() && self.topics.is_empty()
     }
 
-    fn of(Gathered { answers: responses, silent }: Gathered<TierReport>) -> TierOverview {
+    fn of(BrokerResponses { answers: responses, silent }: BrokerResponses<TierReport>) -> TierOverview {
         let mut all = TierOverview { silent, ..TierOverview::default() };
         for (_, report) in responses {
             // The broker that writes restore points has the most complete information.
@@ -71,7 +71,7 @@ mod tests {
             let topics = vec![topic("orders", TierMode::Tiered), topic("secret", TierMode::Off)];
             (node, TierReport { bucket, topics, partitions: Vec::new() })
         };
-        let all = TierOverview::of(Gathered { answers: (1..=3).map(report).collect(), silent: Vec::new() });
+        let all = TierOverview::of(BrokerResponses { answers: (1..=3).map(report).collect(), silent: Vec::new() });
         let sum = TierSizes { local_bytes: 3, tier_bytes: 30, lag_bytes: 3, lag_ms: 2 };
         assert_eq!((all.topics["orders"].sizes, all.total), (sum, sum));
         assert_eq!(all.bucket.unwrap().restore_point_age_ms, Some(7));

@@ -23,35 +23,35 @@ use ottla_admin::clients::ConnectedClient;
 use ottla_admin::transactions::{
     TransactionOwner, TransactionOwners, TransactionOwnersRequest, UnstableWrite, UnstableWritesRequest,
 };
-use ottla_admin::{Gathered, SilentNode};
+use ottla_admin::{BrokerResponses, UnresponsiveNode};
 use ottla_base::ids::{Offset, PartitionIndex, ProducerId};
-use ottla_base::phrases::{counted, printable, time_span};
+use ottla_base::phrases::{counted, format_duration, printable};
 
 /// A transaction that is open for longer than this is considered to block consumers.
 const LONG_TRANSACTION_MS: i64 = 5000;
 /// Limits on the search for groups blocked by the oldest transactions: the number of topics, the number of groups, and
 /// the time.
-const TOPICS_SOUGHT_MAX: usize = 10;
-const GROUPS_SOUGHT_MAX: usize = 100;
+const SEARCH_TOPICS_MAX: usize = 10;
+const SEARCH_GROUPS_MAX: usize = 100;
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The open transactions that the client may see.
 #[derive(Clone, Default, Debug, Serialize)]
 pub struct OpenTransactions {
     /// The hanging ones first, then the oldest.
-    pub transactions: Vec<UnendedTransaction>,
+    pub transactions: Vec<OngoingTransaction>,
     /// The number of transaction partitions that did not fit in the responses.
     pub left_out: usize,
     /// True if more groups may be blocked than are listed.
     pub groups_incomplete: bool,
-    pub silent: Vec<SilentNode>,
+    pub silent: Vec<UnresponsiveNode>,
 }
 
 /// The transaction of one producer.
 #[derive(Clone, Debug, Serialize)]
-pub struct UnendedTransaction {
+pub struct OngoingTransaction {
     pub producer_id: ProducerId,
-    pub standing: TransactionStanding,
+    pub standing: TransactionLiveness,
     /// `None` if no coordinator has it, or the client may not describe it.
     pub transactional_id: Option<String>,
     /// The coordinator's state, or else `Hanging` or `Unknown`.
@@ -61,7 +61,7 @@ pub struct UnendedTransaction {
     pub timeout_ms: Option<i64>,
     /// The partitions that it has written to.
     pub partitions: Vec<UnstableWrite>,
-    /// This field and the next are looked up only for a transaction that [`UnendedTransaction::holds_back`].
+    /// This field and the next are looked up only for a transaction that [`OngoingTransaction::holds_back`].
     pub waiting_groups: BTreeSet<String>,
     /// The connected client that uses the transactional ID, such as `checkout (User:shop at 10.0.0.7)`.
     pub client: Option<String>,
@@ -70,7 +70,7 @@ pub struct UnendedTransaction {
 /// Whether a transaction will end by itself.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum TransactionStanding {
+pub enum TransactionLiveness {
     /// No coordinator knows the transaction, so it will never end.
     Hanging,
     /// A coordinator knows the transaction.
@@ -83,12 +83,12 @@ impl KafkaClient {
     /// Returns the open transactions in these topics, or in all topics for `None`. If there are none, this takes one
     /// request per broker.
     pub async fn open_transactions(&self, topics: Option<&[&str]>) -> Result<OpenTransactions, ClientError> {
-        let mut found = self.judged_transactions(topics).await?;
+        let mut found = self.evaluated_transactions(topics).await?;
         let is_named = found.transactions.iter().any(|one| one.holds_back() && one.transactional_id.is_some());
         let clients = async { if is_named { self.connected_clients(None).await.ok() } else { None } };
-        let waiting = self.env().timeout(SEARCH_TIMEOUT, self.find_waiting(&mut found.transactions));
+        let waiting = self.env().timeout(SEARCH_TIMEOUT, self.find_blocked_groups(&mut found.transactions));
         let (is_complete, clients) = join(waiting, clients).await;
-        name_clients(&mut found.transactions, clients.map(|found| found.clients).unwrap_or_default());
+        attach_clients(&mut found.transactions, clients.map(|found| found.clients).unwrap_or_default());
         Ok(OpenTransactions { groups_incomplete: is_complete != Some(true), ..found })
     }
 
@@ -96,7 +96,7 @@ impl KafkaClient {
     /// checks again that it is hanging. Requires Alter or ClusterAction on the cluster. An error reports in how many
     /// partitions the abort succeeded.
     pub async fn abort_hanging(&self, producer_id: ProducerId) -> Result<Vec<UnstableWrite>, ClientError> {
-        let found = self.judged_transactions(None).await?;
+        let found = self.evaluated_transactions(None).await?;
         let writes = found.hanging(producer_id).map_err(ClientError::Invalid)?.partitions.clone();
         for (done, write) in writes.iter().enumerate() {
             self.write_abort_marker(write).await.map_err(|error| match done {
@@ -111,10 +111,10 @@ impl KafkaClient {
         Ok(writes)
     }
 
-    async fn judged_transactions(&self, topics: Option<&[&str]>) -> Result<OpenTransactions, ClientError> {
+    async fn evaluated_transactions(&self, topics: Option<&[&str]>) -> Result<OpenTransactions, ClientError> {
         let requested =
             UnstableWritesRequest { topics: topics.map(|names| names.iter().map(|it| (*it).into()).collect()) };
-        let Gathered { answers: responses, mut silent } = self.ask_all(&requested).await?;
+        let BrokerResponses { answers: responses, mut silent } = self.ask_all(&requested).await?;
         let left_out = responses.iter().map(|(_, response)| response.left_out).sum();
         let mut writes: Vec<_> = responses.into_iter().flat_map(|(_, response)| response.writes).collect();
         let producer_ids = Vec::from_iter(writes.iter().map(|write| write.producer_id).collect::<BTreeSet<_>>());
@@ -124,7 +124,7 @@ impl KafkaClient {
         let coordinators = self.ask_all(&TransactionOwnersRequest { producer_ids }).await?;
         let owners = KnownOwners::of(&coordinators);
         silent.extend(coordinators.silent.iter().cloned());
-        if writes.iter().any(|write| owners.standing(write).0 == TransactionStanding::Hanging) {
+        if writes.iter().any(|write| owners.standing(write).0 == TransactionLiveness::Hanging) {
             let again = self.ask_all(&requested).await?;
             let open: BTreeSet<_> =
                 again.answers.iter().flat_map(|(_, response)| &response.writes).map(identity).collect();
@@ -138,26 +138,26 @@ impl KafkaClient {
 
     /// Records the groups whose committed offset is at the start of a transaction. Returns false if not all groups
     /// could be checked.
-    async fn find_waiting(&self, transactions: &mut [UnendedTransaction]) -> bool {
+    async fn find_blocked_groups(&self, transactions: &mut [OngoingTransaction]) -> bool {
         let mut holders = BTreeMap::new();
         let mut topics = Vec::new();
         for (number, transaction) in transactions.iter().enumerate().filter(|(_, one)| one.holds_back()) {
             for write in transaction.partitions.iter().filter(|write| write.first_offset == write.last_stable) {
                 holders.insert((write.topic.clone(), write.partition), (number, write.last_stable));
-                if topics.len() <= TOPICS_SOUGHT_MAX && !topics.contains(&write.topic) {
+                if topics.len() <= SEARCH_TOPICS_MAX && !topics.contains(&write.topic) {
                     topics.push(write.topic.clone());
                 }
             }
         }
-        let mut is_complete = topics.len() <= TOPICS_SOUGHT_MAX;
+        let mut is_complete = topics.len() <= SEARCH_TOPICS_MAX;
         let mut groups = BTreeSet::new();
-        let readers = topics.iter().take(TOPICS_SOUGHT_MAX).map(|topic| self.group_overviews(Some(topic)));
+        let readers = topics.iter().take(SEARCH_TOPICS_MAX).map(|topic| self.group_overviews(Some(topic)));
         for readers in join_all(readers.collect::<Vec<_>>()).await {
             is_complete &= readers.as_ref().is_ok_and(|readers| readers.silent.is_empty());
             groups.extend(readers.unwrap_or_default().groups.into_iter().map(|overview| overview.group));
         }
-        is_complete &= groups.len() <= GROUPS_SOUGHT_MAX;
-        for group in groups.into_iter().take(GROUPS_SOUGHT_MAX) {
+        is_complete &= groups.len() <= SEARCH_GROUPS_MAX;
+        for group in groups.into_iter().take(SEARCH_GROUPS_MAX) {
             let facts = self.group_facts(&group).await;
             is_complete &= facts.is_ok();
             for read in facts.ok().flatten().into_iter().flat_map(|facts| facts.partitions) {
@@ -192,8 +192,8 @@ impl KafkaClient {
 }
 
 /// As [`KafkaClient::open_transactions`] for these topics, without the groups and clients.
-pub async fn judge_transactions(client: &KafkaClient, topics: &[&str]) -> Result<OpenTransactions, ClientError> {
-    client.judged_transactions(Some(topics)).await
+pub async fn evaluate_transactions(client: &KafkaClient, topics: &[&str]) -> Result<OpenTransactions, ClientError> {
+    client.evaluated_transactions(Some(topics)).await
 }
 
 /// Aborts a transaction in one partition, without asking its coordinator.
@@ -210,7 +210,7 @@ struct KnownOwners<'a> {
 }
 
 impl<'a> KnownOwners<'a> {
-    fn of(coordinators: &'a Gathered<TransactionOwners>) -> KnownOwners<'a> {
+    fn of(coordinators: &'a BrokerResponses<TransactionOwners>) -> KnownOwners<'a> {
         let responses = || coordinators.answers.iter().map(|(_, response)| response);
         let shards: BTreeSet<_> = responses().flat_map(|response| &response.shards).collect();
         let is_complete =
@@ -228,26 +228,26 @@ impl<'a> KnownOwners<'a> {
 
     /// Classifies a write. The returned owner is the producer's transaction at a coordinator, even if that transaction
     /// does not include this partition.
-    fn standing(&self, write: &UnstableWrite) -> (TransactionStanding, Option<&'a TransactionOwner>) {
+    fn standing(&self, write: &UnstableWrite) -> (TransactionLiveness, Option<&'a TransactionOwner>) {
         let owners = self.by_producer.get(&write.producer_id).map_or(&[][..], Vec::as_slice);
         // Do not treat an ending transaction as hanging during the short time that it takes to write its markers.
         let is_ending = owners.iter().any(|owner| owner.state != "Ongoing");
         let standing = match self.partitions.contains(&(write.producer_id, &write.topic, write.partition)) {
-            is_part if is_part || is_ending => TransactionStanding::Coordinated,
-            _ if self.is_complete => TransactionStanding::Hanging,
-            _ => TransactionStanding::Unknown,
+            is_part if is_part || is_ending => TransactionLiveness::Coordinated,
+            _ if self.is_complete => TransactionLiveness::Hanging,
+            _ => TransactionLiveness::Unknown,
         };
         (standing, owners.first().copied())
     }
 
-    fn join(&self, mut writes: Vec<UnstableWrite>) -> Vec<UnendedTransaction> {
+    fn join(&self, mut writes: Vec<UnstableWrite>) -> Vec<OngoingTransaction> {
         writes.sort_by(|a, b| identity(a).cmp(&identity(b)));
         writes.dedup_by(|a, b| identity(a) == identity(b));
         let mut joined = BTreeMap::new();
         for write in writes {
             let (standing, owner) = self.standing(&write);
-            let coordinated = owner.filter(|_| standing == TransactionStanding::Coordinated);
-            let transaction = joined.entry((write.producer_id, standing)).or_insert_with(|| UnendedTransaction {
+            let coordinated = owner.filter(|_| standing == TransactionLiveness::Coordinated);
+            let transaction = joined.entry((write.producer_id, standing)).or_insert_with(|| OngoingTransaction {
                 producer_id: write.producer_id,
                 standing,
                 transactional_id: owner.and_then(|owner| owner.transactional_id.clone()),
@@ -269,14 +269,14 @@ impl<'a> KnownOwners<'a> {
 
 impl OpenTransactions {
     /// Returns a producer's hanging transaction, or a message that explains why it has none.
-    pub fn hanging(&self, producer_id: ProducerId) -> Result<&UnendedTransaction, String> {
+    pub fn hanging(&self, producer_id: ProducerId) -> Result<&OngoingTransaction, String> {
         let Some(first) = self.transactions.iter().find(|one| one.producer_id == producer_id) else {
             return Err(format!("Producer {producer_id} has no open transaction in any topic that you can read"));
         };
         match first.standing {
-            TransactionStanding::Hanging => Ok(first),
-            TransactionStanding::Coordinated => Err(format!("{} is not hanging. {}", first.name(), first.advice())),
-            TransactionStanding::Unknown => {
+            TransactionLiveness::Hanging => Ok(first),
+            TransactionLiveness::Coordinated => Err(format!("{} is not hanging. {}", first.name(), first.advice())),
+            TransactionLiveness::Unknown => {
                 Err(format!("{} may be hanging, but the check was inconclusive. {}", first.name(), first.advice()))
             }
         }
@@ -291,7 +291,11 @@ impl fmt::Display for OpenTransactions {
             Some(_) => {
                 let open = counted(self.transactions.len(), "open transaction");
                 let limit = LONG_TRANSACTION_MS;
-                write!(f, "No consumers are blocked. Found {open}; no transaction is older than {}", time_span(limit))
+                write!(
+                    f,
+                    "No consumers are blocked. Found {open}; no transaction is older than {}",
+                    format_duration(limit)
+                )
             }
             None if self.silent.is_empty() => f.write_str("No open transactions"),
             None => f.write_str("No open transactions on the nodes that responded"),
@@ -299,9 +303,9 @@ impl fmt::Display for OpenTransactions {
     }
 }
 
-impl UnendedTransaction {
+impl OngoingTransaction {
     pub fn is_hanging(&self) -> bool {
-        self.standing == TransactionStanding::Hanging
+        self.standing == TransactionLiveness::Hanging
     }
 
     /// True if the transaction is hanging or has been open for a long time.
@@ -324,10 +328,10 @@ impl UnendedTransaction {
     pub fn advice(&self) -> String {
         let restart = "To abort the transaction now, start a producer with the same transactional.id";
         match (self.standing, self.timeout_ms) {
-            (TransactionStanding::Hanging, _) => {
+            (TransactionLiveness::Hanging, _) => {
                 "The transaction is unknown to every coordinator, so it stays open until you abort it".into()
             }
-            (TransactionStanding::Unknown, _) => {
+            (TransactionLiveness::Unknown, _) => {
                 "One of the brokers did not respond, and it may be the transaction's coordinator".into()
             }
             _ if self.state != "Ongoing" => {
@@ -340,7 +344,7 @@ impl UnendedTransaction {
                  {restart}"
             ),
             (_, Some(timeout_ms)) => {
-                let left = time_span(timeout_ms.saturating_sub(self.age_ms).max(1000));
+                let left = format_duration(timeout_ms.saturating_sub(self.age_ms).max(1000));
                 format!("Unless its producer ends it, the coordinator will abort it in about {left}. {restart}")
             }
         }
@@ -355,11 +359,11 @@ impl UnendedTransaction {
 }
 
 /// The transaction's effect on consumers, as a sentence without a final period.
-impl fmt::Display for UnendedTransaction {
+impl fmt::Display for OngoingTransaction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let state = match self.is_hanging() {
             true => "is hanging".to_owned(),
-            false => format!("has been open for {}", time_span(self.age_ms)),
+            false => format!("has been open for {}", format_duration(self.age_ms)),
         };
         let groups = first_and_more(self.waiting_groups.iter().map(|group| format!("\"{}\"", printable(group))));
         let held = if groups.is_empty() { "read_committed consumers".into() } else { format!("group {groups}") };
@@ -367,7 +371,7 @@ impl fmt::Display for UnendedTransaction {
     }
 }
 
-fn name_clients(transactions: &mut [UnendedTransaction], mut clients: Vec<ConnectedClient>) {
+fn attach_clients(transactions: &mut [OngoingTransaction], mut clients: Vec<ConnectedClient>) {
     clients.sort_by_key(|client| client.since_ms);
     // If two producers use the same ID, the later one has fenced the earlier one.
     let users = clients.iter().flat_map(|client| client.transactional_ids.iter().map(move |id| (id, client)));
@@ -395,7 +399,7 @@ fn first_and_more(mut names: impl ExactSizeIterator<Item = String>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::TransactionStanding::*;
+    use super::TransactionLiveness::*;
     use super::*;
 
     /// The standing of producer 7 in `t-0`, if the coordinators answer for these of their two shards.
@@ -409,8 +413,10 @@ mod tests {
             topics: vec![("t".into(), vec![partition])],
         }));
         let responses = vec![(1, TransactionOwners { owners, shards: shards.to_vec(), shard_count: 2 })];
-        let gathered =
-            Gathered { answers: responses, silent: vec![SilentNode { node: 2, why: String::new() }; silent] };
+        let gathered = BrokerResponses {
+            answers: responses,
+            silent: vec![UnresponsiveNode { node: 2, why: String::new() }; silent],
+        };
         let write = UnstableWrite { topic: "t".into(), producer_id: 7, ..UnstableWrite::default() };
         OpenTransactions { transactions: KnownOwners::of(&gathered).join(vec![write]), ..OpenTransactions::default() }
     }

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::problems::{ClusterGrade, ClusterProblem, NodeOverview, NodeStanding, ProblemFinder};
+use super::problems::{ClusterHealthLevel, ClusterProblem, NodeOverview, NodeServingState, ProblemFinder};
 use ottla_admin::nodes::{
-    ClusterSurvey, DiskStatus, HISTORY_STEP_MS, HistoryPoint, NodeDiagnostics, NodeReport, QuorumDiagnostics,
+    ClusterSummary, DiskStatus, HISTORY_STEP_MS, HistoryPoint, NodeDiagnostics, NodeReport, QuorumDiagnostics,
 };
 use ottla_base::phrases::counted;
 
@@ -14,7 +14,7 @@ use ottla_base::phrases::counted;
 #[derive(Clone, Debug, Serialize)]
 pub struct ClusterStatus {
     pub cluster_id: String,
-    pub grade: ClusterGrade,
+    pub grade: ClusterHealthLevel,
     /// States that the cluster is healthy, or else its first problem. Has no final period.
     pub sentence: String,
     /// Most severe first.
@@ -58,7 +58,7 @@ pub(super) struct ClusterFindings {
     pub cluster_id: String,
     pub source: StatusSource,
     pub replies: BTreeMap<i32, NodeReply>,
-    pub survey: ClusterSurvey,
+    pub survey: ClusterSummary,
     pub disks: BTreeMap<i32, Vec<DiskStatus>>,
     pub quorum: Option<QuorumDiagnostics>,
     /// Why no controller responds, as reported by a broker that does not support diagnostics.
@@ -93,15 +93,16 @@ impl ClusterFindings {
         let problems = ProblemFinder { nodes: &nodes, survey: &self.survey, has_quorum, lost_quorum }.all();
         let (grade, sentence) = match problems.first() {
             Some(first) => (first.grade, first.sentence.clone()),
-            None => (ClusterGrade::Well, self.all_is_well(nodes.len())),
+            None => (ClusterHealthLevel::Well, self.healthy_summary(nodes.len())),
         };
-        let ClusterFindings { cluster_id, source, quorum, survey: ClusterSurvey { topics, partitions, .. }, .. } = self;
+        let ClusterFindings { cluster_id, source, quorum, survey: ClusterSummary { topics, partitions, .. }, .. } =
+            self;
         let now = history.last().copied();
         let history = if with_history { history } else { Vec::new() };
         ClusterStatus { cluster_id, grade, sentence, problems, source, topics, partitions, nodes, quorum, now, history }
     }
 
-    fn all_is_well(&self, nodes: usize) -> String {
+    fn healthy_summary(&self, nodes: usize) -> String {
         let scope =
             if self.source == StatusSource::Metadata { ", based on what you are authorized to see" } else { "" };
         let nodes = if nodes == 1 { "its node is up".into() } else { format!("all {nodes} nodes are up") };
@@ -120,11 +121,11 @@ impl ClusterFindings {
             let facts = reply.and_then(NodeReply::report).map(|report| report.own.clone());
             let not_ready = facts.as_ref().and_then(|facts| facts.not_ready.clone());
             let (standing, why) = match reply {
-                _ if broker.is_fenced => (NodeStanding::Fenced, None),
-                _ if broker.is_stopping => (NodeStanding::Stopping, None),
-                Some(NodeReply::Silent(why)) => (NodeStanding::Silent, Some(why.clone())),
-                _ if not_ready.is_some() => (NodeStanding::NotReady, not_ready),
-                _ => (NodeStanding::Up, None),
+                _ if broker.is_fenced => (NodeServingState::Fenced, None),
+                _ if broker.is_stopping => (NodeServingState::Stopping, None),
+                Some(NodeReply::Silent(why)) => (NodeServingState::Silent, Some(why.clone())),
+                _ if not_ready.is_some() => (NodeServingState::NotReady, not_ready),
+                _ => (NodeServingState::Up, None),
             };
             let mut node = NodeOverview::new(id, standing);
             node.is_controller = facts.as_ref().is_some_and(|facts| facts.is_controller);
@@ -137,14 +138,15 @@ impl ClusterFindings {
         }
         for voter in self.quorum.iter().flat_map(|quorum| &quorum.members).filter(|member| member.is_voter) {
             // A controller-only node accepts no client requests, so its state comes from the quorum leader.
-            let standing = if voter.answers { NodeStanding::Up } else { NodeStanding::Silent };
+            let standing = if voter.answers { NodeServingState::Up } else { NodeServingState::Silent };
             let node = nodes.entry(voter.node).or_insert_with(|| NodeOverview::new(voter.node, standing));
             (node.is_controller, node.is_silent_voter) = (true, node.is_silent_voter || !voter.answers);
             node.address = node.address.take().or_else(|| voter.address.clone());
         }
         let reports = self.replies.values().filter_map(NodeReply::report).filter(|_| self.quorum.is_none());
         for &voter in reports.flat_map(|report| &report.voters) {
-            nodes.entry(voter).or_insert_with(|| NodeOverview::new(voter, NodeStanding::Unknown)).is_controller = true;
+            nodes.entry(voter).or_insert_with(|| NodeOverview::new(voter, NodeServingState::Unknown)).is_controller =
+                true;
         }
         nodes.into_values().collect()
     }
@@ -171,16 +173,16 @@ fn joined<'a>(reports: impl Iterator<Item = &'a NodeReport> + Clone) -> Vec<Hist
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_admin::nodes::{NodeCondition, QuorumMemberStatus, SurveyedBroker};
+    use ottla_admin::nodes::{BrokerSummary, NodeCondition, QuorumMemberStatus};
 
     /// Brokers 1 to 3 and the controller 9. Each broker reports what `change` makes of a cluster that is well.
     fn status(silent: &[i32], change: impl Fn(i32, &mut NodeReport)) -> ClusterStatus {
         let reply = |node| {
-            let broker = SurveyedBroker { led: 2, hosted: 6, ..SurveyedBroker::default() };
+            let broker = BrokerSummary { led: 2, hosted: 6, ..BrokerSummary::default() };
             let brokers = (1..=3).map(|id| (id, broker.clone())).collect();
             let voter = QuorumMemberStatus { node: 9, is_voter: true, answers: true, ..QuorumMemberStatus::default() };
             let mut report = NodeReport {
-                cluster: ClusterSurvey { brokers, topics: 1, partitions: 6, ..ClusterSurvey::default() },
+                cluster: ClusterSummary { brokers, topics: 1, partitions: 6, ..ClusterSummary::default() },
                 quorum: Some(QuorumDiagnostics { leader: 9, members: vec![voter], ..QuorumDiagnostics::default() }),
                 ..NodeReport::default()
             };
@@ -194,7 +196,7 @@ mod tests {
         ClusterFindings::of("id".into(), (1..=3).map(|node| (node, reply(node))).collect()).judge(true)
     }
 
-    fn check(silent: &[i32], change: impl Fn(i32, &mut NodeReport), grade: ClusterGrade, sentence: &str) {
+    fn check(silent: &[i32], change: impl Fn(i32, &mut NodeReport), grade: ClusterHealthLevel, sentence: &str) {
         let status = status(silent, change);
         assert_eq!((status.grade, status.sentence.as_str()), (grade, sentence));
     }
@@ -211,7 +213,7 @@ mod tests {
 
     #[test]
     fn the_sentence_names_the_gravest_problem_and_its_cause() {
-        use ClusterGrade::*;
+        use ClusterHealthLevel::*;
         check(&[], |_, _| {}, Well, "The cluster is healthy: all 4 nodes are up, and all 6 partitions are in sync");
         check(&[2], |_, _| {}, Impaired, "Node 2 is not responding but is still the leader of 2 partitions");
         check(&[3], |_, report| fence(report), Degraded, "6 partitions are under-replicated because node 3 is down");
@@ -251,7 +253,7 @@ mod tests {
             1 => fence(report),
             _ => report.cluster.metadata_offset = 1,
         };
-        assert_eq!(status(&[], stale).grade, ClusterGrade::Well);
+        assert_eq!(status(&[], stale).grade, ClusterHealthLevel::Well);
     }
 
     #[test]

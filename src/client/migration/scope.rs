@@ -11,15 +11,15 @@ use ottla_security::acl::Acl;
 /// What the `include` and `exclude` keys of a mirror's settings select. The default selects everything.
 #[derive(Clone, Default, Debug)]
 pub struct MigrationScope {
-    pub topics: NameChoice,
-    pub groups: NameChoice,
-    pub acls: AclChoice,
-    pub users: NameChoice,
+    pub topics: NameSelector,
+    pub groups: NameSelector,
+    pub acls: AclSelector,
+    pub users: NameSelector,
 }
 
 /// Selects names that fully match an include pattern and no exclude pattern.
 #[derive(Clone, Default, Debug)]
-pub struct NameChoice {
+pub struct NameSelector {
     include: RegexSet,
     exclude: RegexSet,
     /// The index in `exclude` of the pattern for internal topics.
@@ -29,8 +29,8 @@ pub struct NameChoice {
 /// Selects ACLs by rules of the form `type;name;operation;permission;principal`. Each field is a regular expression, or
 /// `*` for any value.
 #[derive(Clone, Default, Debug)]
-pub struct AclChoice {
-    rules: NameChoice,
+pub struct AclSelector {
+    rules: NameSelector,
     is_empty: bool,
 }
 
@@ -41,17 +41,17 @@ impl MigrationScope {
             Vec::from_iter(items.filter(|item| !item.is_empty()).map(str::to_owned))
         };
         Ok(MigrationScope {
-            topics: NameChoice::new("topics", &list("topics.include"), &list("topics.exclude"))?,
-            groups: NameChoice::new("groups", &list("groups.include"), &list("groups.exclude"))?,
-            acls: AclChoice::new(&list("acls.include"), &list("acls.exclude"))?,
-            users: NameChoice::new("users", &list("users.include"), &list("users.exclude"))?,
+            topics: NameSelector::new("topics", &list("topics.include"), &list("topics.exclude"))?,
+            groups: NameSelector::new("groups", &list("groups.include"), &list("groups.exclude"))?,
+            acls: AclSelector::new(&list("acls.include"), &list("acls.exclude"))?,
+            users: NameSelector::new("users", &list("users.include"), &list("users.exclude"))?,
         })
     }
 }
 
-impl NameChoice {
+impl NameSelector {
     /// An empty `include` matches every name. `what` identifies the lists in error messages.
-    pub fn new(what: &str, include: &[String], exclude: &[String]) -> Result<NameChoice, String> {
+    pub fn new(what: &str, include: &[String], exclude: &[String]) -> Result<NameSelector, String> {
         let set = |patterns: &[String]| {
             // Validate each pattern on its own, since a pattern such as `a)|(b` would break out of its anchors.
             for pattern in patterns {
@@ -62,11 +62,11 @@ impl NameChoice {
             RegexSetBuilder::new(whole).dot_matches_new_line(true).build().map_err(|why| format!("{what}: {why}"))
         };
         let internal = exclude.iter().position(|pattern| pattern == INTERNAL_PATTERN);
-        Ok(NameChoice { include: set(include)?, exclude: set(exclude)?, internal })
+        Ok(NameSelector { include: set(include)?, exclude: set(exclude)?, internal })
     }
 
-    pub fn of_topics(patterns: &TopicPatterns) -> Result<NameChoice, String> {
-        NameChoice::new("topics", &patterns.include, &patterns.exclude)
+    pub fn of_topics(patterns: &TopicPatterns) -> Result<NameSelector, String> {
+        NameSelector::new("topics", &patterns.include, &patterns.exclude)
     }
 
     pub fn has(&self, name: &str) -> bool {
@@ -78,8 +78,8 @@ impl NameChoice {
     }
 }
 
-impl AclChoice {
-    pub fn new(include: &[String], exclude: &[String]) -> Result<AclChoice, String> {
+impl AclSelector {
+    pub fn new(include: &[String], exclude: &[String]) -> Result<AclSelector, String> {
         let expression = |rule: &String| {
             let fields: Vec<&str> = rule.split(';').map(str::trim).collect();
             if fields.len() > 5 {
@@ -97,7 +97,7 @@ impl AclChoice {
         let is_empty = exclude.iter().any(|rule| rule == "*");
         let [include, exclude] =
             [include, exclude].map(|rules| rules.iter().map(expression).collect::<Result<Vec<_>, _>>());
-        Ok(AclChoice { rules: NameChoice::new("acls", &include?, &exclude?)?, is_empty })
+        Ok(AclSelector { rules: NameSelector::new("acls", &include?, &exclude?)?, is_empty })
     }
 
     /// True if all ACLs are excluded, so that the source does not need to be queried.
@@ -124,11 +124,11 @@ mod tests {
 
     #[test]
     fn a_pattern_matches_a_whole_name() {
-        let choice = NameChoice::new("topics", &list("orders,pay.*"), &list("pay-old")).unwrap();
+        let choice = NameSelector::new("topics", &list("orders,pay.*"), &list("pay-old")).unwrap();
         assert_eq!(["orders", "orders-2", "payments", "pay-old"].map(|it| choice.has(it)), [true, false, true, false]);
-        assert!(NameChoice::new("topics", &[], &[]).unwrap().has("any"));
+        assert!(NameSelector::new("topics", &[], &[]).unwrap().has("any"));
         for wrong in ["*", "a)|(b"] {
-            assert!(NameChoice::new("topics", &list(wrong), &[]).unwrap_err().contains(wrong));
+            assert!(NameSelector::new("topics", &list(wrong), &[]).unwrap_err().contains(wrong));
         }
     }
 
@@ -143,7 +143,7 @@ mod tests {
         let host = "*".to_owned();
         let rule = AclRule { principal, host, operation: Operation::Read, permission: Permission::Allow };
         let acl = Acl { pattern, rule };
-        let has = |include, exclude| AclChoice::new(&list(include), &list(exclude)).unwrap().has(&acl);
+        let has = |include, exclude| AclSelector::new(&list(include), &list(exclude)).unwrap().has(&acl);
         assert!(has("", "") && has("*", "GROUP") && has("topic;t;read", "*;*;*;*;User:b"));
         assert!(!has("TOPIC;u", "") && !has("*", ";;;ALLOW;User:.*"));
     }

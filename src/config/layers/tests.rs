@@ -6,14 +6,14 @@ fn pairs(settings: &[(&str, &str)]) -> Vec<(String, String)> {
     settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
 }
 
-fn from_file(text: &str) -> Result<Loaded, ConfigError> {
+fn from_file(text: &str) -> Result<LoadedConfig, ConfigError> {
     let file = Some((PathBuf::from("server.properties"), text.to_owned()));
     Config::load(Sources { file, ..Sources::default() })
 }
 
 #[test]
 fn nothing_at_all_starts() {
-    let Loaded { config, warnings } = Config::load(Sources::default()).unwrap();
+    let LoadedConfig { config, warnings } = Config::load(Sources::default()).unwrap();
     assert!(warnings.is_empty(), "{warnings:?}");
     assert_eq!((config.broker().node_id, config.broker().broker_id), (1, 1));
     assert_eq!(config.broker().log_dirs, ["./ottla-data"]);
@@ -43,7 +43,7 @@ const SHIPPED: &str = "
 
 #[test]
 fn the_files_that_kafka_ships_start() {
-    let Loaded { config, warnings } = from_file(SHIPPED).unwrap();
+    let LoadedConfig { config, warnings } = from_file(SHIPPED).unwrap();
     assert_eq!(config.listeners().len(), 2);
     assert!(config.listeners()[1].controller);
     assert_eq!(config.broker().log_dirs, ["/var/lib/kafka"]);
@@ -108,7 +108,7 @@ fn bad_values_are_all_named() {
 fn repeated_entries_count_once() {
     let text = "log.dirs=/b,/a,/b\nprocess.roles=broker,controller,broker\nlog.cleanup.policy=delete,delete\n\
                 listeners=PLAINTEXT://:9092,PLAINTEXT://:9092";
-    let Loaded { config, warnings } = from_file(text).unwrap();
+    let LoadedConfig { config, warnings } = from_file(text).unwrap();
     assert_eq!(config.broker().log_dirs, ["/b", "/a"]);
     assert_eq!(config.broker().process_roles, ["broker", "controller"]);
     assert_eq!(config.listeners().len(), 1);
@@ -120,7 +120,7 @@ fn repeated_entries_count_once() {
 
 #[test]
 fn quotes_are_part_of_a_value_and_said_to_be() {
-    let Loaded { config, warnings } = from_file("log.dirs=\"/data\"").unwrap();
+    let LoadedConfig { config, warnings } = from_file("log.dirs=\"/data\"").unwrap();
     assert_eq!(config.broker().log_dirs, ["\"/data\""]);
     let warning = "`log.dirs` (set on line 1 of server.properties) is quoted; the quotes become part of the value";
     assert_eq!(warnings, [warning]);

@@ -13,7 +13,7 @@ use super::java_pattern::JavaPattern;
 use super::layers::{Config, later_settings};
 use ottla_base::ids::{JOB_ARCHIVE_TOPIC, internal_topics};
 
-pub use self::rules::{PARTITIONS, REPLICATION_FACTOR, TopicOutline};
+pub use self::rules::{PARTITIONS, REPLICATION_FACTOR, TopicPolicyInput};
 
 /// The name of the broker setting.
 pub const TOPIC_POLICIES: &str = "ottla.topic.policies";
@@ -64,7 +64,12 @@ impl TopicPolicies {
 
     /// The rules that reject changing a topic from `before` to `after`, which both have effective settings. Without
     /// `before`, these are all rules that `after` violates.
-    pub fn violations(&self, topic: &str, before: Option<&TopicOutline>, after: &TopicOutline) -> Vec<TopicViolation> {
+    pub fn violations(
+        &self,
+        topic: &str,
+        before: Option<&TopicPolicyInput>,
+        after: &TopicPolicyInput,
+    ) -> Vec<TopicViolation> {
         let mut violations = Vec::new();
         for policy in self.matching(topic) {
             let violation = |rule: &PolicyRule| Some(policy.violation(rule, rule.rejected_value(before, after)?));
@@ -74,14 +79,14 @@ impl TopicPolicies {
     }
 
     /// The first policy that protects a topic against deletion.
-    pub fn protecting(&self, topic: &str) -> Option<&TopicPolicy> {
+    pub fn protecting_policy(&self, topic: &str) -> Option<&TopicPolicy> {
         self.0.iter().find(|policy| policy.has_deletion_protection && policy.applies_to(topic))
     }
 
     /// The first rule, for any topic, that rejects raising the replication factor to `factor`.
-    pub fn limiting_replicas(&self, factor: usize) -> Option<TopicViolation> {
-        let before = TopicOutline::default();
-        let after = TopicOutline { replication_factor: factor, ..TopicOutline::default() };
+    pub fn replication_violation(&self, factor: usize) -> Option<TopicViolation> {
+        let before = TopicPolicyInput::default();
+        let after = TopicPolicyInput { replication_factor: factor, ..TopicPolicyInput::default() };
         let mut rules = self.0.iter().flat_map(|policy| policy.rules.iter().map(move |rule| (policy, rule)));
         rules.find_map(|(policy, rule)| Some(policy.violation(rule, rule.rejected_value(Some(&before), &after)?)))
     }

@@ -5,7 +5,7 @@
 use serde_json::{Map, Value};
 
 use super::TopicPolicy;
-use super::rules::{PARTITIONS, PolicyRule, REPLICATION_FACTOR, amount, canonical, deferred_to};
+use super::rules::{PARTITIONS, PolicyRule, REPLICATION_FACTOR, amount, canonical, fallback_key};
 use crate::java_pattern::{JavaPattern, java_pattern_within};
 use crate::table::{SettingRow, topic_row};
 use crate::value::{SettingType, trim};
@@ -165,7 +165,7 @@ fn bound(row: &SettingRow, text: &str) -> Result<String, String> {
 /// Rejects a value that refers to another setting: rules see the value of that setting, so it would never match.
 fn own_value(row: &SettingRow, text: &str) -> Result<String, String> {
     let value = canonical(row.name, text);
-    match deferred_to(row.name, &value) {
+    match fallback_key(row.name, &value) {
         Some(other) => Err(format!("{value} stands for the value of {other}; specify an actual value")),
         None => Ok(value),
     }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use crate::layers::Config;
 use crate::table::{SettingRow, TOPIC_ROWS, topic_row};
 use crate::value::SettingValue;
-use ottla_base::phrases::{byte_size, time_span};
+use ottla_base::phrases::{byte_size, format_duration};
 
 /// The subject of a rule about the number of partitions.
 pub const PARTITIONS: &str = "partitions";
@@ -19,7 +19,7 @@ const INTERNAL_SEGMENT_BYTES: &str = "internal.segment.bytes";
 
 /// The properties of a topic that policies check.
 #[derive(Clone, Default, Debug)]
-pub struct TopicOutline {
+pub struct TopicPolicyInput {
     pub partitions: usize,
     pub replication_factor: usize,
     pub settings: BTreeMap<String, String>,
@@ -34,12 +34,13 @@ pub(super) enum PolicyRule {
     OneOf { subject: &'static str, values: Vec<String> },
 }
 
-impl TopicOutline {
+impl TopicPolicyInput {
     /// Turns the topic's own settings into its effective settings on a node with this configuration.
-    pub fn with_defaults(self, config: &Config) -> TopicOutline {
-        let effective = |row: &SettingRow| Some((row.name.to_owned(), config.own_or_inherited(row, &self.settings)?));
+    pub fn with_defaults(self, config: &Config) -> TopicPolicyInput {
+        let effective =
+            |row: &SettingRow| Some((row.name.to_owned(), config.override_or_inherited(row, &self.settings)?));
         let settings = TOPIC_ROWS.iter().filter_map(effective).collect();
-        TopicOutline { partitions: self.partitions, replication_factor: self.replication_factor, settings }
+        TopicPolicyInput { partitions: self.partitions, replication_factor: self.replication_factor, settings }
     }
 
     /// `None` for a setting that has neither a value nor a default.
@@ -50,7 +51,7 @@ impl TopicOutline {
             "segment.bytes" if self.settings.contains_key(INTERNAL_SEGMENT_BYTES) => self.value(INTERNAL_SEGMENT_BYTES),
             key => {
                 let value = canonical(key, self.settings.get(key)?);
-                match deferred_to(key, &value) {
+                match fallback_key(key, &value) {
                     Some(other) => self.value(other),
                     None => Some(value),
                 }
@@ -67,7 +68,7 @@ impl PolicyRule {
     }
 
     /// The value of `after` in words, if the rule does not allow it and it is worse than the value of `before`.
-    pub(super) fn rejected_value(&self, before: Option<&TopicOutline>, after: &TopicOutline) -> Option<String> {
+    pub(super) fn rejected_value(&self, before: Option<&TopicPolicyInput>, after: &TopicPolicyInput) -> Option<String> {
         let subject = self.subject();
         let old = before.map(|topic| topic.value(subject));
         let new = after.value(subject);
@@ -85,12 +86,12 @@ impl PolicyRule {
                     || (is_too_high && previous.is_none_or(|previous| value > previous))
             }
         };
-        is_rejected.then(|| new.map_or_else(|| "unset".to_owned(), |value| in_words(subject, &value)))
+        is_rejected.then(|| new.map_or_else(|| "unset".to_owned(), |value| describe_value(subject, &value)))
     }
 
     /// The phrase that follows "must be" in a message.
     pub(super) fn allowed(&self) -> String {
-        let words = |value: &String| in_words(self.subject(), value);
+        let words = |value: &String| describe_value(self.subject(), value);
         match self {
             PolicyRule::OneOf { values, .. } => Vec::from_iter(values.iter().map(words)).join(" or "),
             PolicyRule::Range { min, max, .. } => match (min.as_ref().map(words), max.as_ref().map(words)) {
@@ -117,7 +118,7 @@ pub(super) fn canonical(key: &str, text: &str) -> String {
 }
 
 /// The setting whose value applies instead, if `value` only refers to it.
-pub(super) fn deferred_to(key: &str, value: &str) -> Option<&'static str> {
+pub(super) fn fallback_key(key: &str, value: &str) -> Option<&'static str> {
     match (key, value) {
         ("local.retention.ms", "-2") => Some("retention.ms"),
         ("local.retention.bytes", "-2") => Some("retention.bytes"),
@@ -137,13 +138,13 @@ pub(super) fn amount(subject: &str, value: &str) -> Option<f64> {
 }
 
 /// A value with its meaning, such as `604800000 (7 d)`.
-fn in_words(subject: &str, value: &str) -> String {
+fn describe_value(subject: &str, value: &str) -> String {
     let meaning = match value.parse::<i64>() {
         _ if value.is_empty() => return "empty".to_owned(),
         Ok(number) if number == i64::MAX || amount(subject, value).is_some_and(f64::is_infinite) => {
             "unlimited".to_owned()
         }
-        Ok(ms @ 1000..) if subject.ends_with(".ms") => time_span(ms),
+        Ok(ms @ 1000..) if subject.ends_with(".ms") => format_duration(ms),
         Ok(bytes @ 1024..) if subject.ends_with(".bytes") => byte_size(bytes.unsigned_abs()),
         _ => return value.to_owned(),
     };

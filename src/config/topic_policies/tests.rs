@@ -10,9 +10,9 @@ fn policy(fields: &str) -> Result<TopicPolicies, String> {
 }
 
 /// A topic with three partitions and three replicas. `own` is `KEY=VALUE`, or empty.
-fn topic(own: &str) -> TopicOutline {
+fn topic(own: &str) -> TopicPolicyInput {
     let settings = map(own.split_once('=').as_slice());
-    TopicOutline { partitions: 3, replication_factor: 3, settings }.with_defaults(&config(&[]))
+    TopicPolicyInput { partitions: 3, replication_factor: 3, settings }.with_defaults(&config(&[]))
 }
 
 /// Whether a rule for `key` allows changing a topic's own setting. Without `before`, the topic is new.
@@ -64,7 +64,7 @@ fn rules_see_the_value_that_takes_effect() {
     ] {
         assert_eq!(allows(key, rule, None, own), expected, "{key} {rule} {own}");
     }
-    let inherited = TopicOutline::default().with_defaults(&config(&[("log.retention.hours", "1")]));
+    let inherited = TopicPolicyInput::default().with_defaults(&config(&[("log.retention.hours", "1")]));
     assert_eq!(inherited.settings["retention.ms"], "3600000");
 }
 
@@ -99,10 +99,10 @@ fn every_matching_policy_applies() {
     assert_eq!(found("prod.orders"), expected);
     assert_eq!(found("production"), expected[..1]);
     assert!(found("tmp-1").is_empty());
-    assert!(policies.protecting("prod").is_some() && policies.protecting("my-prod").is_none());
-    assert_eq!(policies.limiting_replicas(2), None);
-    assert_eq!(policies.limiting_replicas(5), None);
-    assert_eq!(policies.limiting_replicas(6).unwrap().policy, "prod");
+    assert!(policies.protecting_policy("prod").is_some() && policies.protecting_policy("my-prod").is_none());
+    assert_eq!(policies.replication_violation(2), None);
+    assert_eq!(policies.replication_violation(5), None);
+    assert_eq!(policies.replication_violation(6).unwrap().policy, "prod");
 }
 
 #[test]

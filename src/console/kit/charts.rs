@@ -11,13 +11,13 @@ use maud::{Markup, html};
 
 use super::parts::Tone;
 use ottla_base::ids::WallMillis;
-use ottla_base::phrases::time_span;
+use ottla_base::phrases::format_duration;
 
 const WIDTH: f64 = 600.0;
 const HEIGHT: f64 = 120.0;
 
 /// One line of a chart.
-pub(crate) struct Curve<'a> {
+pub(crate) struct ChartSeries<'a> {
     pub name: &'a str,
     /// In chronological order.
     pub points: Vec<(WallMillis, f64)>,
@@ -39,16 +39,22 @@ pub(crate) struct ValueAxis {
 }
 
 /// A card with up to three lines.
-pub(crate) fn chart(title: &str, time: &TimeAxis, curves: &[Curve<'_>], ValueAxis { unit, base }: ValueAxis) -> Markup {
+pub(crate) fn chart(
+    title: &str,
+    time: &TimeAxis,
+    curves: &[ChartSeries<'_>],
+    ValueAxis { unit, base }: ValueAxis,
+) -> Markup {
     let peak = curves.iter().flat_map(|curve| &curve.points).map(|(_, value)| *value).fold(0.0, f64::max);
-    let middle = round_above(peak / 2.0, base);
+    let middle = round_up(peak / 2.0, base);
     let span_ms = (time.during.end - time.during.start).max(1);
     let place = |(at_ms, value): &(WallMillis, f64)| {
         let x = (at_ms - time.during.start) as f64 / span_ms as f64;
         (x.clamp(0.0, 1.0) * WIDTH, HEIGHT * (1.0 - value / (2.0 * middle)))
     };
-    let ago =
-        |ms: i64| time_span(if ms < 600_000 { ms.max(1000) / 1000 * 1000 } else { (ms + 30_000) / 60_000 * 60_000 });
+    let ago = |ms: i64| {
+        format_duration(if ms < 600_000 { ms.max(1000) / 1000 * 1000 } else { (ms + 30_000) / 60_000 * 60_000 })
+    };
     let label = format!("{title}: peak {}. Use the arrow keys to read the values", unit(peak));
     html! {
         figure.card.chart {
@@ -104,7 +110,7 @@ fn line(points: &[(f64, f64)]) -> String {
 }
 
 /// The smallest of 1, 2, 5, 10, … 500 times a power of `base` that is at least `value`.
-fn round_above(value: f64, base: f64) -> f64 {
+fn round_up(value: f64, base: f64) -> f64 {
     let scales = std::iter::successors(Some(1.0), |scale| Some(scale * base)).take(8);
     let mut steps =
         scales.flat_map(|scale| [1.0, 2.0, 5.0, 10.0, 20.0, 50.0, 100.0, 200.0, 500.0].map(|it| it * scale));
@@ -112,7 +118,7 @@ fn round_above(value: f64, base: f64) -> f64 {
 }
 
 /// JSON with a row for each time: the time, and the text of each curve's value.
-fn values_by_time(curves: &[Curve<'_>], unit: fn(f64) -> String) -> String {
+fn values_by_time(curves: &[ChartSeries<'_>], unit: fn(f64) -> String) -> String {
     let mut rows: BTreeMap<WallMillis, Vec<String>> = BTreeMap::new();
     for (number, curve) in curves.iter().enumerate() {
         for (at_ms, value) in &curve.points {
@@ -128,13 +134,13 @@ mod tests {
 
     #[test]
     fn the_scale_has_round_numbers() {
-        assert_eq!([0.0, 1.5, 320.0, 501.0].map(|value| round_above(value, 1000.0)), [1.0, 2.0, 500.0, 1000.0]);
-        assert_eq!(round_above(1500.0, 1024.0), 2048.0);
+        assert_eq!([0.0, 1.5, 320.0, 501.0].map(|value| round_up(value, 1000.0)), [1.0, 2.0, 500.0, 1000.0]);
+        assert_eq!(round_up(1500.0, 1024.0), 2048.0);
     }
 
     #[test]
     fn missing_samples_break_the_line() {
-        let curve = Curve { name: "lag", points: [0, 10, 40, 50].map(|at_ms| (at_ms, 1.0)).into() };
+        let curve = ChartSeries { name: "lag", points: [0, 10, 40, 50].map(|at_ms| (at_ms, 1.0)).into() };
         let values = ValueAxis { unit: |value| value.to_string(), base: 1000.0 };
         let shown = chart("Lag", &TimeAxis { during: 0..60, step_ms: 10 }, &[curve], values).into_string();
         assert_eq!(shown.matches(r#"<path class="line""#).count(), 2);

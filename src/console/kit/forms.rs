@@ -4,7 +4,7 @@
 
 use maud::{Markup, html};
 
-use super::visit::Visit;
+use super::visit::PageContext;
 use ottla_base::phrases::printable;
 use ottla_web::{SiteRequest, WebError, WebQuery};
 
@@ -14,7 +14,7 @@ const FIELDS_MAX: usize = 1000;
 /// A builder for a labelled form field. The last method call chooses the type of control.
 #[derive(Clone, Copy)]
 pub(crate) struct FormField<'a> {
-    visit: &'a Visit,
+    visit: &'a PageContext,
     name: &'a str,
     label: &'a str,
     hint: &'a str,
@@ -25,7 +25,7 @@ pub(crate) struct FormField<'a> {
 }
 
 /// Starts building the field `name`. The name must be unique on its page.
-pub(crate) fn field<'a>(visit: &'a Visit, name: &'a str, label: &'a str) -> FormField<'a> {
+pub(crate) fn field<'a>(visit: &'a PageContext, name: &'a str, label: &'a str) -> FormField<'a> {
     FormField { visit, name, label, hint: "", placeholder: None, suggestions: None, initial: "", is_required: false }
 }
 
@@ -114,7 +114,7 @@ impl<'a> FormField<'a> {
         })
     }
 
-    /// A checkbox. Read its value with [`Visit::flag`].
+    /// A checkbox. Read its value with [`PageContext::flag`].
     pub(crate) fn checkbox(self) -> Markup {
         let is_preset = self.visit.form.is_none() && self.initial == "true";
         html! {

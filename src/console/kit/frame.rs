@@ -17,13 +17,13 @@ const NOTICE_CHARS_MAX: usize = 320;
 const THEME_ICON: &str = "M10 3a7 7 0 1 0 7 7 5.5 5.5 0 0 1-7-7z";
 
 /// The page layout for one request.
-pub(crate) struct PageFrame<'a> {
+pub(crate) struct PageLayout<'a> {
     pub request: &'a SiteRequest,
     pub caller: &'a Caller,
     pub state: &'a ConsoleState,
 }
 
-impl PageFrame<'_> {
+impl PageLayout<'_> {
     pub(crate) fn respond(&self, page: ConsolePage) -> WebResponse {
         let visitor = &self.request.caller;
         let notice = self.request.cookie(&visitor.cookie_name("notice"));

@@ -23,7 +23,7 @@ impl Link {
     }
 
     /// The URL of the requested page, including its query string.
-    pub(crate) fn of_request(root: &str, request: &SiteRequest) -> Link {
+    pub(crate) fn from_request(root: &str, request: &SiteRequest) -> Link {
         let query = request.query.pairs().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
         Link { query, ..Link::new(root, &request.path) }
     }

@@ -11,7 +11,7 @@ use maud::{Markup, Render, html};
 use super::forms::hidden;
 use super::link::Link;
 use super::parts::empty;
-use super::visit::Visit;
+use super::visit::PageContext;
 use ottla_base::phrases::grouped;
 
 const ROWS_PER_PAGE: usize = 50;
@@ -46,7 +46,7 @@ pub(crate) struct ListQuery<'a> {
 
 impl<'a> ListQuery<'a> {
     /// Parses the query for the main list of a page, or for the list with the given title.
-    pub(crate) fn new(visit: &'a Visit, title: Option<&str>) -> Self {
+    pub(crate) fn new(visit: &'a PageContext, title: Option<&str>) -> Self {
         let prefix = title.map(prefix_of).unwrap_or_default();
         let [filter, sort, page] = ["q", "sort", "page"].map(|name| visit.query.get(&format!("{prefix}{name}")));
         let page = page.and_then(|page| page.parse().ok()).unwrap_or(1);
@@ -132,14 +132,14 @@ impl<'a, T> Listing<'a, T> {
 
     /// Returns the rows that [`Listing::render`] would show, so that an expensive column can be loaded for those rows
     /// only.
-    pub(crate) fn shown(mut self, visit: &Visit) -> Vec<&'a T> {
-        self.cut_to_page(&ListQuery::new(visit, self.is_titled.then_some(self.title)));
+    pub(crate) fn shown(mut self, visit: &PageContext) -> Vec<&'a T> {
+        self.paginate(&ListQuery::new(visit, self.is_titled.then_some(self.title)));
         self.rows
     }
 
-    pub(crate) fn render(mut self, visit: &Visit) -> Markup {
+    pub(crate) fn render(mut self, visit: &PageContext) -> Markup {
         let query = ListQuery::new(visit, self.is_titled.then_some(self.title));
-        let (all, matching) = self.totals.unwrap_or_else(|| self.cut_to_page(&query));
+        let (all, matching) = self.totals.unwrap_or_else(|| self.paginate(&query));
         let had_rows = all > 0;
         let ListQuery { filter, sort, .. } = &query;
         let first_page = visit.here().with(&self.parameter("page"), "");
@@ -172,7 +172,7 @@ impl<'a, T> Listing<'a, T> {
     }
 
     /// Filters and sorts the rows, and keeps only the requested page. Returns the total and the matching row count.
-    fn cut_to_page(&mut self, query: &ListQuery<'_>) -> (usize, usize) {
+    fn paginate(&mut self, query: &ListQuery<'_>) -> (usize, usize) {
         let all = self.rows.len();
         self.arrange(query.filter, query.sort);
         let matching = self.rows.len();

@@ -16,4 +16,4 @@ pub(crate) use link::Link;
 pub(crate) use listing::{ListQuery, Listing};
 pub(crate) use menu::MenuEntry;
 pub(crate) use response::{ConsolePage, PageFailure, PageOutcome, PageResponse, PageUpdate, UPDATES};
-pub(crate) use visit::{ConsoleState, Visit};
+pub(crate) use visit::{ConsoleState, PageContext};

@@ -7,9 +7,9 @@
 
 use maud::{Markup, Render, html};
 
-use ottla_admin::SilentNode;
+use ottla_admin::UnresponsiveNode;
 use ottla_base::ids::WallMillis;
-use ottla_base::phrases::{printable, time_span};
+use ottla_base::phrases::{format_duration, printable};
 use ottla_base::timestamps::timestamp_text;
 
 /// The severity with which a state is displayed.
@@ -43,7 +43,7 @@ pub(crate) fn moment(at_ms: WallMillis, now_ms: WallMillis) -> Markup {
     let age_ms = now_ms.saturating_sub(at_ms);
     html! {
         time.nowrap datetime=(exact) title=(exact) {
-            @if age_ms < 1000 { "just now" } @else { (time_span(age_ms)) " ago" }
+            @if age_ms < 1000 { "just now" } @else { (format_duration(age_ms)) " ago" }
         }
     }
 }
@@ -70,9 +70,9 @@ pub(crate) fn banner(tone: Tone, sentence: &str, details: Markup) -> Markup {
 }
 
 /// Warns about each node whose data is missing from a page. Renders nothing if all nodes responded.
-pub(crate) fn silent_nodes(silent: &[SilentNode]) -> Markup {
+pub(crate) fn unresponsive_banner(silent: &[UnresponsiveNode]) -> Markup {
     html! {
-        @for SilentNode { node, why } in silent {
+        @for UnresponsiveNode { node, why } in silent {
             @let sentence = format!("Node {node} did not respond, so this page is incomplete");
             (banner(Tone::Warn, &sentence, html! { p { (name(why)) } }))
         }

@@ -35,7 +35,7 @@ pub(crate) struct ConsoleState {
 
 /// The context of one page request. It is cheap enough to clone into a stream.
 #[derive(Clone)]
-pub(crate) struct Visit {
+pub(crate) struct PageContext {
     pub caller: Caller,
     pub state: Arc<ConsoleState>,
     /// The route's path parameters, in path order.
@@ -63,15 +63,15 @@ impl ConsoleState {
     }
 }
 
-impl Visit {
+impl PageContext {
     pub(crate) fn new(
         state: &Arc<ConsoleState>,
         request: &SiteRequest,
         caller: Caller,
         parameters: Vec<String>,
         form: Option<WebQuery>,
-    ) -> Visit {
-        Visit {
+    ) -> PageContext {
+        PageContext {
             caller,
             state: Arc::clone(state),
             parameters,
@@ -80,7 +80,7 @@ impl Visit {
             wants_updates: request.header("accept") == Some(UPDATES),
             has_chunks: request.has_chunks,
             root: request.caller.root.clone(),
-            here: Link::of_request(&request.caller.root, request),
+            here: Link::from_request(&request.caller.root, request),
         }
     }
 
@@ -100,7 +100,7 @@ impl Visit {
     }
 
     /// Waits for a permit to hold records in memory. Records can be a thousand times larger than their batches.
-    pub(crate) async fn turn_for_records(&self) -> FairPermit {
+    pub(crate) async fn acquire_record_permit(&self) -> FairPermit {
         self.state.record_pages.take(self.caller.owner(), 1).await
     }
 
@@ -147,7 +147,7 @@ impl Visit {
         self.form.as_ref().and_then(|form| form.get(name)).or(self.query.get(name))
     }
 
-    /// Like [`Visit::exact`], but trims whitespace and returns an empty string if the value is missing.
+    /// Like [`PageContext::exact`], but trims whitespace and returns an empty string if the value is missing.
     pub(crate) fn text(&self, name: &str) -> &str {
         self.exact(name).unwrap_or_default().trim()
     }

@@ -5,11 +5,11 @@ use maud::{Markup, html};
 
 use super::{PageRoutes, refusals};
 use crate::kit::parts::{
-    Tone, badge, banner, card, command, empty, moment, name, none, properties, silent_nodes, stat,
+    Tone, badge, banner, card, command, empty, moment, name, none, properties, stat, unresponsive_banner,
 };
-use crate::kit::{ConsolePage, Listing, MenuEntry, PageFailure, PageOutcome, Visit};
-use ottla_admin::clients::{ClientChannel, ClientTopicUse, ClientsRequest, ConnectedClient};
-use ottla_base::phrases::{byte_size, counted, grouped, time_span};
+use crate::kit::{ConsolePage, Listing, MenuEntry, PageContext, PageFailure, PageOutcome};
+use ottla_admin::clients::{ClientChannel, ClientTopicUsage, ClientsRequest, ConnectedClient};
+use ottla_base::phrases::{byte_size, counted, format_duration, grouped};
 use ottla_client::diagnostics::ConnectedClients;
 
 /// The number of topics that the list requests per connection, and the number that one table cell shows.
@@ -21,7 +21,7 @@ pub(super) fn routes() -> PageRoutes {
 }
 
 /// A table of the clients that produce to or consume from a topic.
-pub(super) async fn of_topic(visit: &Visit, topic: &str) -> Markup {
+pub(super) async fn of_topic(visit: &PageContext, topic: &str) -> Markup {
     let found = match visit.client().connected_clients(Some(topic)).await {
         Ok(found) => found,
         Err(error) => {
@@ -43,10 +43,10 @@ pub(super) async fn of_topic(visit: &Visit, topic: &str) -> Markup {
         cluster" } } })
         .or_else(empty(nobody, html! { p { "Producers and consumers appear here while they are connected." } }))
         .render(visit);
-    html! { (silent_nodes(&found.silent)) (untracked(&found)) (table) }
+    html! { (unresponsive_banner(&found.silent)) (untracked(&found)) (table) }
 }
 
-async fn list(visit: Visit) -> PageOutcome {
+async fn list(visit: PageContext) -> PageOutcome {
     let request = ClientsRequest { topics_max: Some(TOPICS_LISTED), ..ClientsRequest::default() };
     let found = visit.client().find_clients(&request).await?;
     let now_ms = visit.now_ms();
@@ -56,10 +56,12 @@ async fn list(visit: Visit) -> PageOutcome {
             let names = [client_id, principal, host].into_iter().chain(topics.keys()).chain(groups);
             names.chain(transactional_ids).fold(client.software_text(), |text, name| text + " " + name)
         })
-        .column("Produces to", |client| some_topics(&visit, client.written_topics().collect(), client.has_more_topics))
-        .column("Consumes from", |client| some_topics(&visit, client.read_topics().collect(), client.has_more_topics))
+        .column("Produces to", |client| {
+            topic_summary(&visit, client.written_topics().collect(), client.has_more_topics)
+        })
+        .column("Consumes from", |client| topic_summary(&visit, client.read_topics().collect(), client.has_more_topics))
         .number("Bytes", |client| Some(client.written_bytes + client.read_bytes).filter(|bytes| *bytes > 0), byte_size)
-        .number("Connected for", |client| Some(now_ms - client.since_ms), time_span)
+        .number("Connected for", |client| Some(now_ms - client.since_ms), format_duration)
         .or_else(empty("No clients are connected", html! { p { "Start one:" } (command("ottla consume orders")) }))
         .render(&visit);
     let connections: u64 = found.clients.iter().flat_map(|client| client.connections.values()).sum();
@@ -70,7 +72,7 @@ async fn list(visit: Visit) -> PageOutcome {
         .show()
 }
 
-async fn show(visit: Visit) -> PageOutcome {
+async fn show(visit: PageContext) -> PageOutcome {
     let [principal, id, software] = ["principal", "id", "software"].map(|part| visit.exact(part).unwrap_or_default());
     let host = visit
         .text("host")
@@ -99,7 +101,7 @@ async fn show(visit: Visit) -> PageOutcome {
     };
     page.summary(html! { (name(&client.principal)) " at " (client.host) })
         .body(html! {
-            (silent_nodes(&found.silent))
+            (unresponsive_banner(&found.silent))
             (figures(client, visit.now_ms()))
             (refusals)
             div.columns { (connection(&visit, client)) (versions(client)) }
@@ -109,7 +111,7 @@ async fn show(visit: Visit) -> PageOutcome {
 }
 
 /// Adds the columns that identify a client.
-fn with_identity<'a>(listing: Listing<'a, ConnectedClient>, visit: &'a Visit) -> Listing<'a, ConnectedClient> {
+fn with_identity<'a>(listing: Listing<'a, ConnectedClient>, visit: &'a PageContext) -> Listing<'a, ConnectedClient> {
     listing
         .column("Client", |client| {
             let link = visit.link(&["clients", "client"]).with("id", &client.client_id);
@@ -130,7 +132,7 @@ fn with_identity<'a>(listing: Listing<'a, ConnectedClient>, visit: &'a Visit) ->
 /// Banners that explain which clients are missing from the list.
 fn gaps(found: &ConnectedClients) -> Markup {
     html! {
-        (silent_nodes(&found.silent))
+        (unresponsive_banner(&found.silent))
         @if !found.is_everybodys {
             (banner(Tone::Plain, "Showing only your own clients", html! {
                 p { "To see other principals' clients, you need Describe permission on the cluster." }
@@ -145,7 +147,7 @@ fn untracked(found: &ConnectedClients) -> Markup {
     html! { @if found.has_more { (banner(Tone::Warn, title, html! {})) } }
 }
 
-fn some_topics(visit: &Visit, topics: Vec<&str>, has_more: bool) -> Markup {
+fn topic_summary(visit: &PageContext, topics: Vec<&str>, has_more: bool) -> Markup {
     let more = topics.len().saturating_sub(TOPICS_SHOWN);
     html! {
         @if topics.is_empty() { (none()) }
@@ -157,7 +159,7 @@ fn some_topics(visit: &Visit, topics: Vec<&str>, has_more: bool) -> Markup {
     }
 }
 
-fn uses(used: &ClientTopicUse) -> Markup {
+fn uses(used: &ClientTopicUsage) -> Markup {
     html! {
         @if used.last_write_ms.is_some() { (badge(Tone::Plain, "producer")) " " }
         @if used.is_read { (badge(Tone::Plain, "consumer")) }
@@ -170,11 +172,11 @@ fn figures(client: &ConnectedClient, now_ms: i64) -> Markup {
         (stat("Requests", grouped(client.requests), html! { "latest: " (moment(client.last_request_ms, now_ms)) }))
         (stat("Produced", byte_size(client.written_bytes), counted(client.written_topics().count(), "topic")))
         (stat("Consumed", byte_size(client.read_bytes), counted(client.read_topics().count(), "topic")))
-        (stat("Throttled", time_span(throttled), "by quotas"))
+        (stat("Throttled", format_duration(throttled), "by quotas"))
     } }
 }
 
-fn connection(visit: &Visit, client: &ConnectedClient) -> Markup {
+fn connection(visit: &PageContext, client: &ConnectedClient) -> Markup {
     let lines = |lines: Vec<Markup>| html! { @if lines.is_empty() { (none()) } @for line in lines { div { (line) } } };
     let nodes = client.connections.iter().map(|(node, count)| format!("{count} to node {node}"));
     let group = |id: &String| html! { a href=(visit.group_link(id)) { (name(id)) } };
@@ -205,7 +207,7 @@ fn versions(client: &ConnectedClient) -> Markup {
     card("API versions in use", properties(rows))
 }
 
-fn topics(visit: &Visit, client: &ConnectedClient) -> Markup {
+fn topics(visit: &PageContext, client: &ConnectedClient) -> Markup {
     let rows: Vec<_> = client.topics.iter().collect();
     let now_ms = visit.now_ms();
     Listing::titled("Topics", &rows)

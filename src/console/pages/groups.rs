@@ -12,12 +12,12 @@ use maud::{Markup, html};
 
 use self::cells::{diagnosis, state_badge};
 use super::PageRoutes;
-use crate::kit::parts::{Tone, banner, card, command, empty, name, silent_nodes};
-use crate::kit::{ConsolePage, ListQuery, Listing, MenuEntry, PageFailure, PageOutcome, Visit};
+use crate::kit::parts::{Tone, banner, card, command, empty, name, unresponsive_banner};
+use crate::kit::{ConsolePage, ListQuery, Listing, MenuEntry, PageContext, PageFailure, PageOutcome};
 use ottla_admin::delays::ShareProblem;
-use ottla_admin::group_pages::{GROUP_TROUBLES, GroupCounts, GroupPageRequest, GroupSort};
+use ottla_admin::group_pages::{GROUP_PROBLEMS, GroupCounts, GroupPageRequest, GroupSort};
 use ottla_admin::groups::GroupOverview;
-use ottla_base::phrases::{counted, grouped, shell_word, time_span};
+use ottla_base::phrases::{counted, format_duration, grouped, shell_quote};
 use ottla_client::diagnostics::{GroupOverviews, group_rows, share_problems};
 use ottla_tools::groups::{topic_list, type_name};
 use ottla_web::ClusterList;
@@ -37,7 +37,7 @@ pub(super) fn routes() -> PageRoutes {
 }
 
 /// A table of the groups that consume a topic, with their lag on that topic.
-pub(super) async fn of_topic(visit: &Visit, topic: &str) -> Markup {
+pub(super) async fn of_topic(visit: &PageContext, topic: &str) -> Markup {
     let page = find(visit, Some("Consumer groups"), Some(topic));
     let ((found, counts), problems) = match try_join(page, problems(visit, Some(topic))).await {
         Ok(found) => found,
@@ -49,16 +49,16 @@ pub(super) async fn of_topic(visit: &Visit, topic: &str) -> Markup {
     let table = Listing::titled("Consumer groups", &found.groups)
         .paged(counts.all, counts.matching)
         .column("Group", |group| html! { a href=(visit.group_link(&group.group)) { (name(&group.group)) } });
-    let line = format!("ottla consume {} --group NAME", shell_word(topic));
+    let line = format!("ottla consume {} --group NAME", shell_quote(topic));
     let next = html! {
         p { "Only groups you have permission to describe are shown. To start a consumer:" }
         (command(&line))
     };
     let table = with_columns(table, &problems).or_else(empty("No groups consume this topic", next));
-    html! { (silent_nodes(&found.silent)) div.groups { (table.render(visit)) } }
+    html! { (unresponsive_banner(&found.silent)) div.groups { (table.render(visit)) } }
 }
 
-async fn list(visit: Visit) -> PageOutcome {
+async fn list(visit: PageContext) -> PageOutcome {
     let ((found, counts), problems) = try_join(find(&visit, None, None), problems(&visit, None)).await?;
     let table = Listing::new("Consumer groups", &found.groups).paged(counts.all, counts.matching);
     let table = table.searched(|group| group.group.clone()).column("Group", |group| {
@@ -74,12 +74,12 @@ async fn list(visit: Visit) -> PageOutcome {
     let table = with_columns(table, &problems).or_else(empty("No consumer groups", next)).render(&visit);
     ConsolePage::new(MenuEntry::GROUPS, "Consumer groups")
         .summary(summary(&visit, &counts, problems.len()))
-        .body(html! { (silent_nodes(&found.silent)) div.groups { (table) } })
+        .body(html! { (unresponsive_banner(&found.silent)) div.groups { (table) } })
         .live()
         .show()
 }
 
-async fn problems(visit: &Visit, topic: Option<&str>) -> Result<ShareProblems, PageFailure> {
+async fn problems(visit: &PageContext, topic: Option<&str>) -> Result<ShareProblems, PageFailure> {
     Ok(Box::pin(share_problems(&visit.client(), topic)).await?)
 }
 
@@ -89,7 +89,7 @@ fn with_columns<'a>(table: Listing<'a, GroupOverview>, problems: &'a ShareProble
         .sorted(|a, b| a.group.cmp(&b.group))
         .number("Lag", |group| group.lag.offsets, grouped)
         .column("Diagnosis", |group| diagnosis(&group.lag, problems.get(&group.group)))
-        .number("Time lag", |group| group.lag.time_ms, time_span)
+        .number("Time lag", |group| group.lag.time_ms, format_duration)
         .column("Type", |group| name(&type_name(group)))
         .sorted(|a, b| (&a.group_type, &a.protocol_type).cmp(&(&b.group_type, &b.protocol_type)))
         .column("State", |group| state_badge(&group.state))
@@ -105,7 +105,7 @@ fn with_columns<'a>(table: Listing<'a, GroupOverview>, problems: &'a ShareProble
 /// Fetches the page of groups that a list's query parameters select. The brokers do the filtering, sorting and
 /// counting.
 pub(super) async fn find(
-    visit: &Visit,
+    visit: &PageContext,
     title: Option<&str>,
     topic: Option<&str>,
 ) -> Result<(GroupOverviews, GroupCounts), PageFailure> {
@@ -134,8 +134,8 @@ pub(super) async fn find(
 }
 
 /// Summarizes how many groups exist and how many need attention. Each problem count links to the affected groups.
-fn summary(visit: &Visit, counts: &GroupCounts, failing: usize) -> Markup {
-    let troubles: Vec<_> = GROUP_TROUBLES.iter().zip(counts.troubled).filter(|(_, count)| *count > 0).collect();
+fn summary(visit: &PageContext, counts: &GroupCounts, failing: usize) -> Markup {
+    let troubles: Vec<_> = GROUP_PROBLEMS.iter().zip(counts.troubled).filter(|(_, count)| *count > 0).collect();
     html! {
         (counted(counts.all, "group"))
         @if troubles.is_empty() && counts.all > 0 && counts.without_trend == 0 { ", none falling behind" }

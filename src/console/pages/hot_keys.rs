@@ -4,7 +4,7 @@ use maud::{Markup, html};
 
 use crate::kit::charts::meter;
 use crate::kit::parts::{Tone, badge, banner, card, name};
-use crate::kit::{PageFailure, Visit};
+use crate::kit::{PageContext, PageFailure};
 use ottla_base::phrases::{counted, grouped};
 use ottla_client::diagnostics::{HotKeys, percent};
 use ottla_security::acl::{Operation, ResourceType};
@@ -14,7 +14,7 @@ const TITLE: &str = "Hot keys and partition skew";
 const ROWS_SHOWN: usize = 8;
 
 /// Takes a sample of the topic's records, with up to 64 fetches.
-pub(super) async fn of_topic(visit: &Visit, topic: &str) -> Markup {
+pub(super) async fn of_topic(visit: &PageContext, topic: &str) -> Markup {
     if !visit.caller.may_see(Operation::Read, ResourceType::Topic, topic) {
         return card(TITLE, html! { p.muted { "To see record keys, you need Read permission on this topic." } });
     }

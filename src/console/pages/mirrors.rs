@@ -4,12 +4,12 @@
 use maud::{Markup, html};
 
 use super::PageRoutes;
-use crate::kit::parts::{Tone, badge, banner, command, empty, name, none, silent_nodes};
-use crate::kit::{ConsolePage, Listing, MenuEntry, PageFailure, PageOutcome, Visit};
-use ottla_admin::mirror_findings::MirrorTrouble;
+use crate::kit::parts::{Tone, badge, banner, command, empty, name, none, unresponsive_banner};
+use crate::kit::{ConsolePage, Listing, MenuEntry, PageContext, PageFailure, PageOutcome};
+use ottla_admin::mirror_findings::MirrorProblemKind;
 use ottla_admin::mirrors::{MirrorDetails, MirrorState, MirroredTopicStatus};
 use ottla_base::phrases::{byte_size, counted, grouped};
-use ottla_client::diagnostics::MirrorFigures;
+use ottla_client::diagnostics::MirrorProgressStats;
 use ottla_tools::mirrors::words;
 
 /// The number of partitions that a banner lists. Any others are only counted.
@@ -21,14 +21,14 @@ struct MirrorRow<'a> {
     topic: &'a MirroredTopicStatus,
     /// The partition index or, for a topic, its partition count.
     number: usize,
-    figures: MirrorFigures,
+    figures: MirrorProgressStats,
 }
 
 pub(super) fn routes() -> PageRoutes {
     routes![GET "/mirrors" => list, GET "/mirrors/topic" => partitions]
 }
 
-async fn list(visit: Visit) -> PageOutcome {
+async fn list(visit: PageContext) -> PageOutcome {
     let found = visit.client().mirrors().await?;
     let nothing = html! {
         p { "A mirror copies topics from another Kafka cluster and preserves their offsets. Copying continues until \
@@ -48,7 +48,7 @@ async fn list(visit: Visit) -> PageOutcome {
         .or_else(empty("No mirrors", nothing))
         .render(&visit);
     let body = html! {
-        div.stack { (silent_nodes(&found.silent)) @for mirror in &found.mirrors { (alarms(mirror)) } }
+        div.stack { (unresponsive_banner(&found.silent)) @for mirror in &found.mirrors { (alarms(mirror)) } }
         (mirrors)
         @if !found.mirrors.is_empty() { (topics(&visit, &found.mirrors)) (notices(&visit, &found.mirrors)) }
     };
@@ -56,36 +56,39 @@ async fn list(visit: Visit) -> PageOutcome {
     ConsolePage::new(MenuEntry::MIRRORS, "Mirrors").summary(summary).body(body).live().show()
 }
 
-async fn partitions(visit: Visit) -> PageOutcome {
+async fn partitions(visit: PageContext) -> PageOutcome {
     let found = visit.client().mirrors().await?;
     let wanted = visit.text("name");
     let mut topics = found.mirrors.iter().flat_map(|mirror| mirror.topics.iter().map(move |topic| (mirror, topic)));
     let unknown = || PageFailure::not_found(format!("Topic {wanted} is not mirrored"));
     let (mirror, topic) = topics.find(|(_, topic)| topic.name == wanted).ok_or_else(unknown)?;
-    let figures = topic.partitions.iter().map(MirrorFigures::of_partition).enumerate();
+    let figures = topic.partitions.iter().map(MirrorProgressStats::of_partition).enumerate();
     let rows =
         Vec::from_iter(figures.map(|(number, figures)| MirrorRow { mirror: &mirror.name, topic, number, figures }));
-    let table =
-        with_figures(Listing::new("Partitions", &rows).number("Partition", |row| Some(row.number as u64), grouped))
-            .column("Problem", |row| match topic.finding(&topic.partitions[row.number]) {
-                Some(finding) => html! { span.prose { (name(&finding.text)) "." } },
-                None => none(),
-            })
-            .render(&visit);
+    let table = with_stats_columns(Listing::new("Partitions", &rows).number(
+        "Partition",
+        |row| Some(row.number as u64),
+        grouped,
+    ))
+    .column("Problem", |row| match topic.finding(&topic.partitions[row.number]) {
+        Some(finding) => html! { span.prose { (name(&finding.text)) "." } },
+        None => none(),
+    })
+    .render(&visit);
     ConsolePage::new(MenuEntry::MIRRORS, wanted)
         .summary(html! { "Copied by mirror " (name(&mirror.name)) " from " (name(&mirror.bootstrap_servers)) })
         .actions(html! { a.button href=(visit.first_tab_link(wanted)) { "View topic" } })
-        .body(html! { div.stack { (silent_nodes(&found.silent)) } (table) })
+        .body(html! { div.stack { (unresponsive_banner(&found.silent)) } (table) })
         .live()
         .show()
 }
 
 fn alarms(mirror: &MirrorDetails) -> Markup {
     let kinds = [
-        (MirrorTrouble::Late, Tone::Bad, "records were written to the source after cutover"),
-        (MirrorTrouble::Failed, Tone::Bad, "mirroring failed"),
-        (MirrorTrouble::Unfetched, Tone::Warn, "cannot fetch from the source"),
-        (MirrorTrouble::LeftBehind, Tone::Plain, "some records were not copied because the cutover was forced"),
+        (MirrorProblemKind::Late, Tone::Bad, "records were written to the source after cutover"),
+        (MirrorProblemKind::Failed, Tone::Bad, "mirroring failed"),
+        (MirrorProblemKind::Unfetched, Tone::Warn, "cannot fetch from the source"),
+        (MirrorProblemKind::LeftBehind, Tone::Plain, "some records were not copied because the cutover was forced"),
     ];
     let findings = mirror.findings();
     html! {
@@ -105,10 +108,10 @@ fn alarms(mirror: &MirrorDetails) -> Markup {
     }
 }
 
-fn topics(visit: &Visit, mirrors: &[MirrorDetails]) -> Markup {
+fn topics(visit: &PageContext, mirrors: &[MirrorDetails]) -> Markup {
     let rows = Vec::from_iter(mirrors.iter().flat_map(|mirror| {
         mirror.topics.iter().filter_map(|topic| {
-            let figures = MirrorFigures::of_topics([topic])?;
+            let figures = MirrorProgressStats::of_topics([topic])?;
             Some(MirrorRow { mirror: &mirror.name, topic, number: topic.partitions.len(), figures })
         })
     }));
@@ -119,11 +122,11 @@ fn topics(visit: &Visit, mirrors: &[MirrorDetails]) -> Markup {
         .column("Mirror", |row| name(row.mirror))
         .number("Partitions", |row| Some(row.number as u64), grouped);
     let nothing = empty("No mirrored topics", html! { p { "To start mirroring, run ottla cluster-mirrors --start." } });
-    with_figures(listing).or_else(nothing).render(visit)
+    with_stats_columns(listing).or_else(nothing).render(visit)
 }
 
 /// Adds the columns for state, end offsets, lag and time lag. An unknown value sorts as the largest.
-fn with_figures<'a, 'b: 'a>(listing: Listing<'a, MirrorRow<'b>>) -> Listing<'a, MirrorRow<'b>> {
+fn with_stats_columns<'a, 'b: 'a>(listing: Listing<'a, MirrorRow<'b>>) -> Listing<'a, MirrorRow<'b>> {
     let state = |row: &MirrorRow<'b>| {
         let tone = match row.figures.state {
             MirrorState::Failed => Tone::Bad,
@@ -144,7 +147,7 @@ fn with_figures<'a, 'b: 'a>(listing: Listing<'a, MirrorRow<'b>>) -> Listing<'a, 
     })
 }
 
-fn notices(visit: &Visit, mirrors: &[MirrorDetails]) -> Markup {
+fn notices(visit: &PageContext, mirrors: &[MirrorDetails]) -> Markup {
     let mut rows = Vec::from_iter(
         mirrors
             .iter()

@@ -1,14 +1,14 @@
 //! The pages and their route table. Routes declare no permissions, because the broker authorizes each request that a
 //! page makes.
 
-use crate::kit::{PageOutcome, Visit};
+use crate::kit::{PageContext, PageOutcome};
 use ottla_base::env::BoxFuture;
 use ottla_web::{ClusterList, WebRoute};
 
-pub(crate) type PageHandler = fn(Visit) -> BoxFuture<'static, PageOutcome>;
+pub(crate) type PageHandler = fn(PageContext) -> BoxFuture<'static, PageOutcome>;
 type PageRoutes = Vec<WebRoute<PageHandler>>;
 
-/// Rows such as `GET "/topics/{topic}" => show`, where `show` is an `async fn(Visit) -> PageOutcome`.
+/// Rows such as `GET "/topics/{topic}" => show`, where `show` is an `async fn(PageContext) -> PageOutcome`.
 macro_rules! routes {
     ($($method:ident $path:literal => $handler:path),* $(,)?) => {
         vec![$(ottla_web::WebRoute::<$crate::pages::PageHandler> {

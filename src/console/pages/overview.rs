@@ -4,13 +4,13 @@ use futures_util::future::join4;
 use maud::{Markup, html};
 
 use super::{PageRoutes, overview_groups, overview_tables, tier_parts};
-use crate::kit::charts::{Curve, TimeAxis, ValueAxis, chart};
+use crate::kit::charts::{ChartSeries, TimeAxis, ValueAxis, chart};
 use crate::kit::parts::{Tone, banner, command, name, none, stat};
-use crate::kit::{ConsolePage, MenuEntry, PageOutcome, Visit};
+use crate::kit::{ConsolePage, MenuEntry, PageContext, PageOutcome};
 use ottla_admin::nodes::{HISTORY_STEP_MS, HistoryPoint};
-use ottla_base::phrases::{byte_size, counted, grouped, shell_word};
+use ottla_base::phrases::{byte_size, counted, grouped, shell_quote};
 use ottla_client::diagnostics::{
-    ClusterGrade, ClusterProblem, ClusterStatus, NodeStanding, ProblemSubject, StatusSource,
+    ClusterHealthLevel, ClusterProblem, ClusterStatus, NodeServingState, ProblemSubject, StatusSource,
 };
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 use ottla_tools::upgrade;
@@ -24,9 +24,9 @@ pub(super) fn routes() -> PageRoutes {
     routes![GET "/" => show]
 }
 
-async fn show(visit: Visit) -> PageOutcome {
+async fn show(visit: PageContext) -> PageOutcome {
     let client = visit.client();
-    let groups = Box::pin(overview_groups::needing_attention(&visit));
+    let groups = Box::pin(overview_groups::unhealthy_groups(&visit));
     let (status, tier, upgrade, groups) =
         join4(client.cluster_status(true), client.tier_overview(None), upgrade::status(&client), groups).await;
     let upgrade = upgrade.ok();
@@ -41,7 +41,7 @@ async fn show(visit: Visit) -> PageOutcome {
         div { @if let Some(text) = pending { (banner(Tone::Plain, "Upgrade in progress", html! { p { (text) } })) } }
         div { (tier_parts::of_cluster(&tier)) }
         div { @if status.source == StatusSource::Metadata { (without_diagnostics(&visit)) } }
-        div { @if status.topics == 0 && status.source == StatusSource::Facts { (first_steps(&visit, &status)) } }
+        div { @if status.topics == 0 && status.source == StatusSource::Facts { (getting_started(&visit, &status)) } }
         div.charts { (graphs(&status.history)) }
         (overview_tables::all(&visit, &status, upgrade.as_ref()))
     };
@@ -49,7 +49,7 @@ async fn show(visit: Visit) -> PageOutcome {
     ConsolePage::new(MenuEntry::OVERVIEW, "Overview").summary(summary).body(body).live().show()
 }
 
-fn verdict(visit: &Visit, status: &ClusterStatus) -> Markup {
+fn verdict(visit: &PageContext, status: &ClusterStatus) -> Markup {
     let details = html! {
         @if let Some((first, further)) = status.problems.split_first() {
             @for detail in &first.details { p { (name(detail)) } }
@@ -62,7 +62,7 @@ fn verdict(visit: &Visit, status: &ClusterStatus) -> Markup {
                     }
                 } }
             }
-            p { (name(&first.advice)) ". " (where_to_look(first)) }
+            p { (name(&first.advice)) ". " (problem_link(first)) }
             @if !further.is_empty() {
                 ul.further aria-label="Other problems" {
                     @for problem in further.iter().take(FURTHER_PROBLEMS_MAX) {
@@ -78,19 +78,19 @@ fn verdict(visit: &Visit, status: &ClusterStatus) -> Markup {
             }
         }
     };
-    let tone = if status.grade == ClusterGrade::Well { Tone::Good } else { overview_tables::tone(status.grade) };
+    let tone = if status.grade == ClusterHealthLevel::Well { Tone::Good } else { overview_tables::tone(status.grade) };
     banner(tone, &format!("{}.", status.sentence), details)
 }
 
-fn where_to_look(problem: &ClusterProblem) -> Markup {
+fn problem_link(problem: &ClusterProblem) -> Markup {
     match problem.subject {
         ProblemSubject::Disks => html! { a href="#disks" { "View disks" } },
         ProblemSubject::Nodes | ProblemSubject::Partitions => html! { a href="#nodes" { "View nodes" } },
     }
 }
 
-fn figures(visit: &Visit, status: &ClusterStatus) -> Markup {
-    let up = status.nodes.iter().filter(|node| node.standing == NodeStanding::Up).count();
+fn figures(visit: &PageContext, status: &ClusterStatus) -> Markup {
+    let up = status.nodes.iter().filter(|node| node.standing == NodeServingState::Up).count();
     let leader = status.quorum.as_ref().map(|quorum| format!("node {} is the controller", quorum.leader));
     let topics = html! { a href=(visit.link(&["topics"])) { (grouped(status.topics as u64)) } };
     let flow = |label, bytes: HistoryValue, records: HistoryValue| match &status.now {
@@ -113,12 +113,12 @@ fn figures(visit: &Visit, status: &ClusterStatus) -> Markup {
     }
 }
 
-fn without_diagnostics(visit: &Visit) -> Markup {
+fn without_diagnostics(visit: &PageContext) -> Markup {
     if visit.caller.may_see(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME) {
         return banner(Tone::Plain, "No node reported its status. Showing cluster metadata only", html! {});
     }
     let line =
-        format!("ottla acls add --principal {} --operation describe --cluster", shell_word(&visit.caller.name()));
+        format!("ottla acls add --principal {} --operation describe --cluster", shell_quote(&visit.caller.name()));
     let details = html! {
         p { "This page shows only the node list and any topics you have permission to describe. An administrator can \
             grant the missing permission with:" }
@@ -127,10 +127,10 @@ fn without_diagnostics(visit: &Visit) -> Markup {
     banner(Tone::Plain, "Graphs, disks and quorum status require Describe permission on the cluster", details)
 }
 
-fn first_steps(visit: &Visit, status: &ClusterStatus) -> Markup {
+fn getting_started(visit: &PageContext, status: &ClusterStatus) -> Markup {
     let here = status.nodes.iter().find(|node| node.id == visit.state.node).and_then(|node| node.address.as_deref());
     let address = here.filter(|address| *address != "localhost:9092");
-    let flag = address.map(|address| format!(" --bootstrap-server {}", shell_word(address))).unwrap_or_default();
+    let flag = address.map(|address| format!(" --bootstrap-server {}", shell_quote(address))).unwrap_or_default();
     html! {
         section.card {
             header { h2 { "The cluster has no topics yet" } }
@@ -161,7 +161,7 @@ fn graphs(history: &[HistoryPoint]) -> Markup {
     let time = TimeAxis { during: first.at_ms..last.at_ms, step_ms: HISTORY_STEP_MS };
     let graph = |title, axis: ValueAxis, values: &[(&str, HistoryValue)]| {
         let points = |value: HistoryValue| history.iter().map(|point| (point.at_ms, value(point).into())).collect();
-        let curves: Vec<_> = values.iter().map(|(name, value)| Curve { name, points: points(*value) }).collect();
+        let curves: Vec<_> = values.iter().map(|(name, value)| ChartSeries { name, points: points(*value) }).collect();
         chart(title, &time, &curves, axis)
     };
     let bytes = ValueAxis { unit: bytes_per_second, base: 1024.0 };

@@ -6,10 +6,10 @@ use futures_util::future::join;
 use maud::{Markup, html};
 
 use crate::kit::parts::{Tone, banner, name};
-use crate::kit::{PageFailure, Visit};
+use crate::kit::{PageContext, PageFailure};
 use ottla_admin::group_pages::{GroupPageRequest, GroupSort};
 use ottla_admin::groups::{GroupOverview, LagTrend};
-use ottla_base::phrases::{counted, time_span};
+use ottla_base::phrases::{counted, format_duration};
 use ottla_client::diagnostics::{group_rows, share_problems};
 use ottla_web::ClusterList;
 
@@ -21,7 +21,7 @@ const ROWS_REQUESTED: usize = 50;
 const TIMEOUT: Duration = Duration::from_millis(3500);
 
 /// Lists the groups that need attention, among those that the caller may describe. Renders nothing if there are none.
-pub(super) async fn needing_attention(visit: &Visit) -> Markup {
+pub(super) async fn unhealthy_groups(visit: &PageContext) -> Markup {
     let why = match visit.state.env.timeout(TIMEOUT, Box::pin(listed(visit))).await {
         Some(Ok(markup)) => return markup,
         Some(Err(failure)) => failure.message,
@@ -30,7 +30,7 @@ pub(super) async fn needing_attention(visit: &Visit) -> Markup {
     html! { p.muted { "Could not check for stalled groups: " (name(&why)) } }
 }
 
-async fn listed(visit: &Visit) -> Result<Markup, PageFailure> {
+async fn listed(visit: &PageContext) -> Result<Markup, PageFailure> {
     // A stalled group with members is more urgent than one that may have been abandoned.
     let request = GroupPageRequest {
         filter: LagTrend::Stalled.name().into(),
@@ -71,7 +71,7 @@ async fn listed(visit: &Visit) -> Result<Markup, PageFailure> {
 fn backlog(group: &GroupOverview) -> String {
     let parts = [
         group.lag.offsets.map(|offsets| counted(offsets, "offset") + " behind"),
-        group.lag.time_ms.map(|ms| format!("oldest unread record {} old", time_span(ms))),
+        group.lag.time_ms.map(|ms| format!("oldest unread record {} old", format_duration(ms))),
         Some(if group.members == 0 { "no members".to_owned() } else { counted(group.members, "member") }),
     ];
     Vec::from_iter(parts.into_iter().flatten()).join(", ")

@@ -4,14 +4,14 @@ use maud::{Markup, html};
 
 use crate::kit::charts::meter;
 use crate::kit::parts::{Tone, badge, name, none};
-use crate::kit::{Listing, Visit};
+use crate::kit::{Listing, PageContext};
 use ottla_admin::nodes::{DiskStatus, QuorumDiagnostics, QuorumMemberStatus};
 use ottla_admin::upgrade::UpgradeStatus;
-use ottla_base::phrases::{byte_size, grouped, time_span};
-use ottla_client::diagnostics::{ClusterGrade, ClusterStatus, NodeOverview, NodeStanding, disk_state};
+use ottla_base::phrases::{byte_size, format_duration, grouped};
+use ottla_client::diagnostics::{ClusterHealthLevel, ClusterStatus, NodeOverview, NodeServingState, disk_state};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
-pub(super) fn all(visit: &Visit, status: &ClusterStatus, upgrade: Option<&UpgradeStatus>) -> Markup {
+pub(super) fn all(visit: &PageContext, status: &ClusterStatus, upgrade: Option<&UpgradeStatus>) -> Markup {
     let of_nodes = status.nodes.iter().flat_map(|node| node.disks.iter().map(|disk| (node.id, disk)));
     let all_disks: Vec<_> = of_nodes.collect();
     html! {
@@ -24,15 +24,15 @@ pub(super) fn all(visit: &Visit, status: &ClusterStatus, upgrade: Option<&Upgrad
 }
 
 /// The tone for a health grade. A healthy state needs no colour.
-pub(super) fn tone(grade: ClusterGrade) -> Tone {
+pub(super) fn tone(grade: ClusterHealthLevel) -> Tone {
     match grade {
-        ClusterGrade::Well => Tone::Plain,
-        ClusterGrade::Degraded => Tone::Warn,
-        ClusterGrade::Impaired => Tone::Bad,
+        ClusterHealthLevel::Well => Tone::Plain,
+        ClusterHealthLevel::Degraded => Tone::Warn,
+        ClusterHealthLevel::Impaired => Tone::Bad,
     }
 }
 
-fn nodes(visit: &Visit, nodes: &[NodeOverview], upgrade: Option<&UpgradeStatus>) -> Markup {
+fn nodes(visit: &PageContext, nodes: &[NodeOverview], upgrade: Option<&UpgradeStatus>) -> Markup {
     let may_see_settings = visit.caller.may_see(Operation::DescribeConfigs, ResourceType::Cluster, CLUSTER_NAME);
     let balancing = html! { a.button.small href=(visit.link(&["balancing"])) { "Balance or drain" } };
     let listing = Listing::titled("Nodes", nodes)
@@ -53,9 +53,9 @@ fn nodes(visit: &Visit, nodes: &[NodeOverview], upgrade: Option<&UpgradeStatus>)
         })
         .column("State", |node| {
             let tone = match node.standing {
-                NodeStanding::Up if node.state() == "up" => Tone::Good,
-                NodeStanding::Silent | NodeStanding::Fenced => Tone::Bad,
-                NodeStanding::Unknown => Tone::Plain,
+                NodeServingState::Up if node.state() == "up" => Tone::Good,
+                NodeServingState::Silent | NodeServingState::Fenced => Tone::Bad,
+                NodeServingState::Unknown => Tone::Plain,
                 _ => Tone::Warn,
             };
             html! {
@@ -63,7 +63,7 @@ fn nodes(visit: &Visit, nodes: &[NodeOverview], upgrade: Option<&UpgradeStatus>)
                 @if let Some(facts) = &node.facts {
                     // Seconds would change at every refresh.
                     @let step_ms = if facts.uptime_ms < 60_000 { 1000 } else { 60_000 };
-                    @let uptime = time_span(facts.uptime_ms / step_ms * step_ms);
+                    @let uptime = format_duration(facts.uptime_ms / step_ms * step_ms);
                     @let build = upgrade.and_then(|upgrade| upgrade.build_of(node.id));
                     small.nowrap { "for " (uptime) " · " (name(build.as_ref().unwrap_or(&facts.version))) }
                 }
@@ -94,14 +94,14 @@ fn restart(node: &NodeOverview) -> Markup {
     }
 }
 
-fn disks(visit: &Visit, disks: &[(i32, &DiskStatus)]) -> Markup {
+fn disks(visit: &PageContext, disks: &[(i32, &DiskStatus)]) -> Markup {
     Listing::titled("Disks", disks)
         .column("Node", |(node, _)| html! { strong { (node) } })
         .column("Directory", |(_, disk)| {
             let (state, grade) = disk_state(disk);
             html! {
                 span.path title=(disk.path) { (name(&disk.path)) }
-                @if grade > ClusterGrade::Well { (badge(tone(grade), state)) }
+                @if grade > ClusterHealthLevel::Well { (badge(tone(grade), state)) }
             }
         })
         .number("Log size", |(_, disk)| Some(disk.log_bytes), byte_size)
@@ -115,9 +115,10 @@ fn disks(visit: &Visit, disks: &[(i32, &DiskStatus)]) -> Markup {
         .render(visit)
 }
 
-fn quorum(visit: &Visit, quorum: &QuorumDiagnostics) -> Markup {
+fn quorum(visit: &PageContext, quorum: &QuorumDiagnostics) -> Markup {
     let role = |member: &QuorumMemberStatus| {
-        let heard = member.heard_ms.map_or("no response".into(), |ms| format!("no response for {}", time_span(ms)));
+        let heard =
+            member.heard_ms.map_or("no response".into(), |ms| format!("no response for {}", format_duration(ms)));
         html! {
             @if member.node == quorum.leader && member.is_voter { (badge(Tone::Good, "leader")) }
             @else if member.is_voter { "voter" } @else { "observer" }

@@ -5,12 +5,12 @@ use std::net::IpAddr;
 use maud::{Markup, html};
 
 use super::PageRoutes;
-use super::topics::until_seen;
+use super::topics::wait_until_visible;
 use crate::kit::forms::field;
 use crate::kit::parts::{empty, name};
-use crate::kit::{ConsolePage, Link, Listing, MenuEntry, PageFailure, PageOutcome, PageResponse, Visit};
+use crate::kit::{ConsolePage, Link, Listing, MenuEntry, PageContext, PageFailure, PageOutcome, PageResponse};
 use ottla_base::phrases::{byte_size, counted};
-use ottla_client::{QuotaKind, QuotaOwner, QuotaRates};
+use ottla_client::{ClientQuotaEntity, QuotaEntityType, QuotaRates};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 /// One kind of limit.
@@ -45,10 +45,10 @@ const FIELDS: [QuotaField; 5] = [
 ];
 
 /// The form fields that identify a quota's owner: the entity type, its label, and the label of its default option.
-const OWNERS: [(QuotaKind, &str, &str); 3] = [
-    (QuotaKind::User, "User", "Default for all users"),
-    (QuotaKind::ClientId, "Client ID", "Default for all client IDs"),
-    (QuotaKind::Ip, "IP address", "Default for all IP addresses"),
+const ENTITY_FIELDS: [(QuotaEntityType, &str, &str); 3] = [
+    (QuotaEntityType::User, "User", "Default for all users"),
+    (QuotaEntityType::ClientId, "Client ID", "Default for all client IDs"),
+    (QuotaEntityType::Ip, "IP address", "Default for all IP addresses"),
 ];
 
 const SUMMARY: &str = "Limits apply per broker. Clients that exceed them are throttled.";
@@ -63,7 +63,7 @@ pub(super) fn routes() -> PageRoutes {
     ]
 }
 
-async fn list(visit: Visit) -> PageOutcome {
+async fn list(visit: PageContext) -> PageOutcome {
     let quotas = Vec::from_iter(visit.client().describe_quotas().await?);
     let may_alter = visit.caller.may_see(Operation::AlterConfigs, ResourceType::Cluster, CLUSTER_NAME);
     let mut table = Listing::new("Quotas", &quotas)
@@ -84,19 +84,19 @@ async fn list(visit: Visit) -> PageOutcome {
         .show()
 }
 
-async fn new(visit: Visit) -> PageOutcome {
+async fn new(visit: PageContext) -> PageOutcome {
     new_form(&visit).show()
 }
 
-async fn add(visit: Visit) -> PageOutcome {
+async fn add(visit: PageContext) -> PageOutcome {
     let added = async {
         let owner = owner(|field| visit.form.as_ref().and_then(|form| form.get(field)).unwrap_or_default().trim())?;
-        if let Some(Some(address)) = owner.0.get(&QuotaKind::Ip) {
+        if let Some(Some(address)) = owner.0.get(&QuotaEntityType::Ip) {
             // Accept only an IP address, because the broker would resolve a host name.
             let wrong = |_| PageFailure::invalid(format!("Invalid IP address '{address}'. Example: 192.0.2.1"));
             address.parse::<IpAddr>().map_err(wrong)?;
         }
-        let mut changes = typed_limits(&visit)?;
+        let mut changes = submitted_limits(&visit)?;
         changes.retain(|(_, limit)| limit.is_some());
         if changes.is_empty() {
             return Err(PageFailure::invalid("Enter at least one limit"));
@@ -106,17 +106,17 @@ async fn add(visit: Visit) -> PageOutcome {
     added.await.or_else(|failure| new_form(&visit).failed(&failure).show())
 }
 
-async fn one(visit: Visit) -> PageOutcome {
-    let (owner, limits) = named_quota(&visit).await?;
+async fn one(visit: PageContext) -> PageOutcome {
+    let (owner, limits) = requested_quota(&visit).await?;
     form(&visit, &owner, &limits).show()
 }
 
-async fn change(visit: Visit) -> PageOutcome {
-    let (owner, limits) = named_quota(&visit).await?;
+async fn change(visit: PageContext) -> PageOutcome {
+    let (owner, limits) = requested_quota(&visit).await?;
     let changed = async {
         let mut changes = match visit.flag("remove") {
             true => limits.keys().map(|key| (key.as_str(), None)).collect(),
-            false => typed_limits(&visit)?,
+            false => submitted_limits(&visit)?,
         };
         changes.retain(|(key, _)| owner.keys().contains(key));
         alter(&visit, &owner, &changes).await
@@ -124,10 +124,10 @@ async fn change(visit: Visit) -> PageOutcome {
     changed.await.or_else(|failure| form(&visit, &owner, &limits).failed(&failure).show())
 }
 
-async fn alter(visit: &Visit, owner: &QuotaOwner, changes: &[(&str, Option<f64>)]) -> PageOutcome {
+async fn alter(visit: &PageContext, owner: &ClientQuotaEntity, changes: &[(&str, Option<f64>)]) -> PageOutcome {
     let client = visit.client();
     client.alter_quotas(owner, changes).await?;
-    until_seen(visit, || async {
+    wait_until_visible(visit, || async {
         let limits = client.describe_quotas().await?.remove(owner).unwrap_or_default();
         Ok(changes.iter().all(|(key, limit)| limits.get(*key) == limit.as_ref()))
     })
@@ -136,16 +136,16 @@ async fn alter(visit: &Visit, owner: &QuotaOwner, changes: &[(&str, Option<f64>)
     PageResponse::done(visit.link(&["quotas"]), format!("{verb} quota for {owner}"))
 }
 
-async fn named_quota(visit: &Visit) -> Result<(QuotaOwner, QuotaRates), PageFailure> {
+async fn requested_quota(visit: &PageContext) -> Result<(ClientQuotaEntity, QuotaRates), PageFailure> {
     let owner = owner(|parameter| visit.query.get(parameter).unwrap_or_default())?;
     let found = visit.client().describe_quotas().await?.remove_entry(&owner);
     found.ok_or_else(|| PageFailure::not_found(format!("No quota found for {owner}")))
 }
 
 /// Parses the quota's owner from form fields or query parameters.
-fn owner<'a>(name_in: impl Fn(&str) -> &'a str) -> Result<QuotaOwner, PageFailure> {
-    let mut owner = QuotaOwner::default();
-    for (kind, label, _) in OWNERS {
+fn owner<'a>(name_in: impl Fn(&str) -> &'a str) -> Result<ClientQuotaEntity, PageFailure> {
+    let mut owner = ClientQuotaEntity::default();
+    for (kind, label, _) in ENTITY_FIELDS {
         match (name_in(kind.name()), name_in(&default_field(kind)) == "true") {
             ("", false) => {}
             ("", true) => drop(owner.0.insert(kind, None)),
@@ -157,7 +157,7 @@ fn owner<'a>(name_in: impl Fn(&str) -> &'a str) -> Result<QuotaOwner, PageFailur
             }
         }
     }
-    if owner.0.is_empty() || owner.0.len() > 1 && owner.0.contains_key(&QuotaKind::Ip) {
+    if owner.0.is_empty() || owner.0.len() > 1 && owner.0.contains_key(&QuotaEntityType::Ip) {
         return Err(PageFailure::invalid(
             "A quota must apply to a user, a client ID, a user and client ID pair, or an IP address",
         ));
@@ -165,7 +165,7 @@ fn owner<'a>(name_in: impl Fn(&str) -> &'a str) -> Result<QuotaOwner, PageFailur
     Ok(owner)
 }
 
-fn typed_limits<'a>(visit: &Visit) -> Result<Vec<(&'a str, Option<f64>)>, PageFailure> {
+fn submitted_limits<'a>(visit: &PageContext) -> Result<Vec<(&'a str, Option<f64>)>, PageFailure> {
     let typed = FIELDS.iter().map(|limit| match visit.number::<f64>(limit.key, limit.label)? {
         Some(number) if !number.is_finite() || number <= 0.0 => {
             Err(PageFailure::invalid(format!("{}: must be a number greater than 0", limit.label)))
@@ -175,13 +175,13 @@ fn typed_limits<'a>(visit: &Visit) -> Result<Vec<(&'a str, Option<f64>)>, PageFa
     typed.collect()
 }
 
-fn new_form(visit: &Visit) -> ConsolePage {
+fn new_form(visit: &PageContext) -> ConsolePage {
     ConsolePage::new(MenuEntry::QUOTAS, "Add quota").summary(html! { (SUMMARY) }).body(html! {
         section.card { div.padded { form.stack method="post" action=(visit.here()) {
             h2 { "Applies to" }
             p.muted { "Enter a user, a client ID, or both. For a connection quota, enter only an IP address. A \
                 default quota is not shared: it applies separately to each user, client ID or IP address." }
-            div.row { @for (kind, label, default) in OWNERS {
+            div.row { @for (kind, label, default) in ENTITY_FIELDS {
                 div.field {
                     (field(visit, kind.name(), label).text())
                     (field(visit, &default_field(kind), default).checkbox())
@@ -194,7 +194,7 @@ fn new_form(visit: &Visit) -> ConsolePage {
     })
 }
 
-fn form(visit: &Visit, owner: &QuotaOwner, limits: &QuotaRates) -> ConsolePage {
+fn form(visit: &PageContext, owner: &ClientQuotaEntity, limits: &QuotaRates) -> ConsolePage {
     let fields: Vec<_> = FIELDS.iter().filter(|limit| owner.keys().contains(&limit.key)).collect();
     let summary = "If you clear a limit or remove the quota, the next matching quota applies, such as a default quota.";
     ConsolePage::new(MenuEntry::QUOTAS, title(owner)).summary(html! { (summary) }).body(html! {
@@ -209,7 +209,7 @@ fn form(visit: &Visit, owner: &QuotaOwner, limits: &QuotaRates) -> ConsolePage {
     })
 }
 
-fn limit_fields(visit: &Visit, fields: &[&QuotaField], limits: &QuotaRates) -> Markup {
+fn limit_fields(visit: &PageContext, fields: &[&QuotaField], limits: &QuotaRates) -> Markup {
     html! {
         @for pair in fields.chunks(2) {
             div.row { @for limit in pair {
@@ -220,7 +220,7 @@ fn limit_fields(visit: &Visit, fields: &[&QuotaField], limits: &QuotaRates) -> M
     }
 }
 
-fn link(visit: &Visit, owner: &QuotaOwner) -> Link {
+fn link(visit: &PageContext, owner: &ClientQuotaEntity) -> Link {
     owner.0.iter().fold(visit.link(&["quotas", "quota"]), |link, (kind, name)| match name {
         Some(name) => link.with(kind.name(), name),
         None => link.with(&default_field(*kind), true),
@@ -228,13 +228,13 @@ fn link(visit: &Visit, owner: &QuotaOwner) -> Link {
 }
 
 /// The owner's description, capitalized for the start of a line.
-fn title(owner: &QuotaOwner) -> String {
+fn title(owner: &ClientQuotaEntity) -> String {
     let mut title = owner.to_string();
     title.get_mut(..1).into_iter().for_each(str::make_ascii_uppercase);
     title
 }
 
-fn default_field(kind: QuotaKind) -> String {
+fn default_field(kind: QuotaEntityType) -> String {
     format!("default-{}", kind.name())
 }
 

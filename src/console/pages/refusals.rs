@@ -3,10 +3,10 @@
 use maud::{Markup, html};
 
 use super::PageRoutes;
-use crate::kit::parts::{Tone, badge, banner, command, empty, moment, name, silent_nodes};
-use crate::kit::{ConsolePage, Listing, MenuEntry, PageOutcome, Visit};
-use ottla_admin::refusals::RefusedRequest;
-use ottla_base::phrases::{counted, grouped, time_span};
+use crate::kit::parts::{Tone, badge, banner, command, empty, moment, name, unresponsive_banner};
+use crate::kit::{ConsolePage, Listing, MenuEntry, PageContext, PageOutcome};
+use ottla_admin::refusals::RejectedRequest;
+use ottla_base::phrases::{counted, format_duration, grouped};
 
 pub(super) fn routes() -> PageRoutes {
     routes![GET "/refusals" => list]
@@ -14,10 +14,10 @@ pub(super) fn routes() -> PageRoutes {
 
 /// Adds the columns of a refusal list: the reason, then the columns that `between` adds, then the count and the time.
 pub(super) fn with_columns<'a>(
-    listing: Listing<'a, RefusedRequest>,
+    listing: Listing<'a, RejectedRequest>,
     now_ms: i64,
-    between: impl FnOnce(Listing<'a, RefusedRequest>) -> Listing<'a, RefusedRequest>,
-) -> Listing<'a, RefusedRequest> {
+    between: impl FnOnce(Listing<'a, RejectedRequest>) -> Listing<'a, RejectedRequest>,
+) -> Listing<'a, RejectedRequest> {
     between(listing.column("Reason", reason)).number("Count", |row| Some(row.count), grouped).number(
         "Last seen",
         |row| Some((row.last_ms, row.first_ms, row.count)),
@@ -30,14 +30,14 @@ pub(super) fn with_columns<'a>(
     )
 }
 
-async fn list(visit: Visit) -> PageOutcome {
+async fn list(visit: PageContext) -> PageOutcome {
     let found = visit.client().refusals().await?;
     let now_ms = visit.now_ms();
     let table = with_columns(Listing::new("Rejected requests", &found.refusals), now_ms, |it| {
         it.column("Client", client)
     })
     .searched(|row| {
-        let RefusedRequest { principal, client_id, api, resource, error, reason, hosts, .. } = row;
+        let RejectedRequest { principal, client_id, api, resource, error, reason, hosts, .. } = row;
         format!("{principal} {client_id} {api} {resource} {error} {reason} {}", hosts.join(" "))
     })
     .or_else(empty(
@@ -50,7 +50,7 @@ async fn list(visit: Visit) -> PageOutcome {
     .render(&visit);
     let count: u64 = found.refusals.iter().map(|row| row.count).sum::<u64>() + found.left_out;
     let body = html! {
-        (silent_nodes(&found.silent))
+        (unresponsive_banner(&found.silent))
         @if !found.is_everybodys {
             (banner(Tone::Plain, "Showing only your own rejected requests", html! {
                 p { "To see other principals' requests, you need Describe permission on the cluster." }
@@ -61,7 +61,7 @@ async fn list(visit: Visit) -> PageOutcome {
     ConsolePage::new(MenuEntry::REFUSALS, "Rejected requests")
         .summary(html! {
             (counted(count, "rejected request")) " since the brokers started "
-            (time_span(now_ms - found.since_ms)) " ago"
+            (format_duration(now_ms - found.since_ms)) " ago"
             @if found.left_out > 0 { ". The list reached its size limit and omits " (grouped(found.left_out)) " of \
                 them" }
         })
@@ -70,7 +70,7 @@ async fn list(visit: Visit) -> PageOutcome {
         .show()
 }
 
-fn reason(row: &RefusedRequest) -> Markup {
+fn reason(row: &RejectedRequest) -> Markup {
     html! {
         div.refusal {
             span.prose.muted[row.is_allowed_now] { (name(&row.reason)) "." }
@@ -88,7 +88,7 @@ fn reason(row: &RefusedRequest) -> Markup {
     }
 }
 
-fn client(row: &RefusedRequest) -> Markup {
+fn client(row: &RejectedRequest) -> Markup {
     html! {
         @if row.principal.is_empty() { span.muted.nowrap { "unauthenticated" } }
         @else { span.brief { (name(&row.principal)) } }

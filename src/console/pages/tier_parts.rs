@@ -5,7 +5,7 @@ use maud::{Markup, html};
 
 use crate::kit::parts::{Tone, badge, name, none, stat};
 use ottla_admin::tier::{TierMode, TierSizes, TopicTierStatus};
-use ottla_base::phrases::{byte_size, counted, time_span};
+use ottla_base::phrases::{byte_size, counted, format_duration};
 use ottla_client::diagnostics::TierOverview;
 
 /// Statistics for the whole bucket.
@@ -49,7 +49,7 @@ pub(super) fn badges(topic: Option<&TopicTierStatus>) -> Markup {
 
 /// Formats a duration in whole seconds, because milliseconds would change at every refresh.
 pub(super) fn whole_seconds(ms: i64) -> String {
-    time_span(ms / 1000 * 1000)
+    format_duration(ms / 1000 * 1000)
 }
 
 fn to_upload(sizes: &TierSizes) -> Markup {

@@ -4,11 +4,11 @@ use maud::{Markup, html};
 
 use super::PageRoutes;
 use crate::kit::forms::hidden;
-use crate::kit::parts::{Tone, badge, banner, card, empty, name, none, silent_nodes};
-use crate::kit::{ConsolePage, Link, Listing, MenuEntry, PageFailure, PageOutcome, PageResponse, Visit};
+use crate::kit::parts::{Tone, badge, banner, card, empty, name, none, unresponsive_banner};
+use crate::kit::{ConsolePage, Link, Listing, MenuEntry, PageContext, PageFailure, PageOutcome, PageResponse};
 use ottla_base::ids::ProducerId;
-use ottla_base::phrases::{counted, grouped, time_span};
-use ottla_client::diagnostics::{TransactionStanding, UnendedTransaction};
+use ottla_base::phrases::{counted, format_duration, grouped};
+use ottla_client::diagnostics::{OngoingTransaction, TransactionLiveness};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 /// The maximum number of partitions, and of groups, listed in one row.
@@ -23,13 +23,13 @@ pub(super) fn routes() -> PageRoutes {
 }
 
 /// A banner if an open transaction blocks the consumers of one of these topics, and otherwise nothing.
-pub(super) async fn holding(visit: &Visit, topics: &[&str]) -> Markup {
+pub(super) async fn holding(visit: &PageContext, topics: &[&str]) -> Markup {
     let found = visit.client().open_transactions(Some(topics)).await.unwrap_or_default();
     let Some(first) = found.transactions.first().filter(|first| first.holds_back()) else { return html! {} };
     explanation(first, html! { a href=(visit.link(&["transactions"])) { "View transactions" } })
 }
 
-async fn list(visit: Visit) -> PageOutcome {
+async fn list(visit: PageContext) -> PageOutcome {
     let found = visit.client().open_transactions(None).await?;
     let is_operator = visit.caller.may_see(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME);
     let scope = if is_operator { "topics you can describe" } else { "topics you can read" };
@@ -56,8 +56,8 @@ async fn list(visit: Visit) -> PageOutcome {
         .column("Partitions", |one| partitions(&visit, one))
         .column("Blocked groups", |one| groups(&visit, one))
         .number("Blocked offsets", |one| Some(one.held_offsets()), grouped)
-        .number("Open for", |one| Some(one.age_ms), time_span)
-        .number("Timeout", |one| one.timeout_ms, time_span)
+        .number("Open for", |one| Some(one.age_ms), format_duration)
+        .number("Timeout", |one| one.timeout_ms, format_duration)
         .column("", |one| {
             html! {
                 @if one.is_hanging() && may_abort(&visit) {
@@ -68,7 +68,7 @@ async fn list(visit: Visit) -> PageOutcome {
         .or_else(empty(&found.to_string(), nothing))
         .render(&visit);
     let body = html! {
-        div.stack { (silent_nodes(&found.silent)) }
+        div.stack { (unresponsive_banner(&found.silent)) }
         div {
             @match found.transactions.first() {
                 Some(first) if first.holds_back() => (explanation(first, client_of(&visit, first))),
@@ -84,7 +84,7 @@ async fn list(visit: Visit) -> PageOutcome {
     ConsolePage::new(MenuEntry::TRANSACTIONS, "Transactions").summary(summary).body(body).live().show()
 }
 
-async fn preview(visit: Visit) -> PageOutcome {
+async fn preview(visit: PageContext) -> PageOutcome {
     let producer_id = producer_of(&visit)?;
     let found = visit.client().open_transactions(None).await?;
     let hanging = found.hanging(producer_id).map_err(|why| PageFailure::new(409, why))?;
@@ -93,7 +93,7 @@ async fn preview(visit: Visit) -> PageOutcome {
         .number("Partition", |write| Some(write.partition), grouped)
         .number("First offset", |write| Some(write.first_offset), grouped)
         .number("End offset", |write| Some(write.end), grouped)
-        .number("Last write", |write| Some(write.idle_ms), |idle_ms| time_span(idle_ms) + " ago")
+        .number("Last write", |write| Some(write.idle_ms), |idle_ms| format_duration(idle_ms) + " ago")
         .render(&visit);
     let effect = html! {
         p {
@@ -117,46 +117,46 @@ async fn preview(visit: Visit) -> PageOutcome {
         .show()
 }
 
-async fn abort(visit: Visit) -> PageOutcome {
+async fn abort(visit: PageContext) -> PageOutcome {
     let producer_id = producer_of(&visit)?;
     let partitions = counted(visit.client().abort_hanging(producer_id).await?.len(), "partition");
     let notice = format!("Aborted the transaction of producer {producer_id} in {partitions}");
     PageResponse::done(visit.link(&["transactions"]), notice)
 }
 
-fn producer_of(visit: &Visit) -> Result<ProducerId, PageFailure> {
+fn producer_of(visit: &PageContext) -> Result<ProducerId, PageFailure> {
     visit.number("producer", "Producer ID")?.ok_or_else(|| PageFailure::invalid("The producer ID is missing"))
 }
 
-fn may_abort(visit: &Visit) -> bool {
+fn may_abort(visit: &PageContext) -> bool {
     let may = |operation| visit.caller.may_see(operation, ResourceType::Cluster, CLUSTER_NAME);
     may(Operation::Alter) || may(Operation::ClusterAction)
 }
 
-fn abort_link(visit: &Visit, producer_id: ProducerId) -> Link {
+fn abort_link(visit: &PageContext, producer_id: ProducerId) -> Link {
     visit.link(&["transactions", "abort"]).with("producer", producer_id)
 }
 
-fn explanation(transaction: &UnendedTransaction, link: Markup) -> Markup {
+fn explanation(transaction: &OngoingTransaction, link: Markup) -> Markup {
     banner(tone(transaction), &transaction.to_string(), html! { p { (transaction.advice()) ". " (link) } })
 }
 
-fn client_of(visit: &Visit, transaction: &UnendedTransaction) -> Markup {
+fn client_of(visit: &PageContext, transaction: &OngoingTransaction) -> Markup {
     let Some((id, client)) = transaction.transactional_id.as_ref().zip(transaction.client.as_ref()) else {
         return html! {};
     };
     html! { "Client: " a href=(visit.link(&["clients"]).with("q", id)) { (name(client)) } "." }
 }
 
-fn tone(transaction: &UnendedTransaction) -> Tone {
+fn tone(transaction: &OngoingTransaction) -> Tone {
     match transaction.standing {
-        TransactionStanding::Hanging => Tone::Bad,
+        TransactionLiveness::Hanging => Tone::Bad,
         _ if transaction.holds_back() => Tone::Warn,
         _ => Tone::Plain,
     }
 }
 
-fn partitions(visit: &Visit, transaction: &UnendedTransaction) -> Markup {
+fn partitions(visit: &PageContext, transaction: &OngoingTransaction) -> Markup {
     first_few(transaction.partitions.iter().map(|write| {
         html! {
             a href=(visit.topic_link(&write.topic)) { (name(&write.topic)) "-" (write.partition) }
@@ -165,7 +165,7 @@ fn partitions(visit: &Visit, transaction: &UnendedTransaction) -> Markup {
     }))
 }
 
-fn groups(visit: &Visit, transaction: &UnendedTransaction) -> Markup {
+fn groups(visit: &PageContext, transaction: &OngoingTransaction) -> Markup {
     first_few(
         transaction.waiting_groups.iter().map(|group| html! { a href=(visit.group_link(group)) { (name(group)) } }),
     )

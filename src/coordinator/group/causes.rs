@@ -24,9 +24,9 @@ use ottla_base::ids::{PartitionIndex, TopicName, WallMillis};
 /// Longer names and reasons are truncated.
 const TEXT_BYTES_MAX: usize = 200;
 /// An automatic commit follows a poll by up to 5 seconds, and the last heartbeat precedes the timeout by up to 3.
-const QUIET_SLACK_MS: i64 = 10_000;
+const IDLE_SLACK_MS: i64 = 10_000;
 /// A consumer that closes or unsubscribes commits just before it leaves.
-const QUIET_MS_MIN: i64 = 250;
+const IDLE_MS_MIN: i64 = 250;
 /// A member joins shortly after the poll that triggers the join.
 const JOIN_SLACK_MS: i64 = 1_000;
 
@@ -86,22 +86,22 @@ pub struct RebalanceTrigger {
     /// The connection over which a member of the classic protocol joined.
     pub(super) connection: Option<u64>,
     /// The member had committed no progress for about its rebalance timeout when it departed.
-    pub(super) was_quiet: bool,
+    pub(super) was_idle: bool,
     /// The member is a KIP-848 consumer: it may silently stop sending heartbeats if it does not poll, but not when it
     /// is closed.
     pub(super) may_fall_silent: bool,
     /// A KIP-848 member stopped sending heartbeats just as its rebalance timeout elapsed.
-    pub(super) fell_silent_on_time: bool,
+    pub(super) stopped_at_timeout: bool,
     /// The member's process was observed to be alive after the event.
-    pub(super) lived_on: bool,
+    pub(super) was_alive_after: bool,
 }
 
 /// The partitions that a member was consuming.
-pub(super) type ReadPartitions = Vec<(TopicName, PartitionIndex)>;
+pub(super) type ConsumedPartitions = Vec<(TopicName, PartitionIndex)>;
 
 /// Evidence that the process of a departed member is still alive.
 #[derive(Debug)]
-pub(super) enum SignOfLife {
+pub(super) enum LivenessEvidence {
     /// The connection over which the member left is still open.
     Connected(MemberId),
     /// A member is joining, and may have been in the group before.
@@ -110,9 +110,9 @@ pub(super) enum SignOfLife {
 
 /// The rebalance information that one decision records.
 #[derive(Default, Debug)]
-pub(super) struct RebalanceNotes {
-    pub(super) triggers: Vec<(RebalanceTrigger, ReadPartitions)>,
-    pub(super) sign_of_life: Option<SignOfLife>,
+pub(super) struct RebalanceDetails {
+    pub(super) triggers: Vec<(RebalanceTrigger, ConsumedPartitions)>,
+    pub(super) liveness_evidence: Option<LivenessEvidence>,
     /// The decision starts a rebalance, unless one is already in progress.
     pub(super) begins: bool,
     /// A member that the rebalance has waited for until now.
@@ -120,14 +120,14 @@ pub(super) struct RebalanceNotes {
     /// The number of partitions that a new assignment moves to members that did not own them.
     pub(super) moved: Option<usize>,
     /// The new assignment has more or fewer partitions than the one before.
-    pub(super) has_other_partitions: bool,
+    pub(super) partition_count_changed: bool,
     /// The baseline assignment, with which the next one would be compared, was dropped.
     pub(super) has_lost_assignment: bool,
 }
 
 impl RebalanceCause {
     /// Returns the cause for a LeaveGroup request. `is_own` is true if the request carries the member's own client id.
-    pub(super) fn of_leave(reason: Option<&str>, is_own: bool) -> RebalanceCause {
+    pub(super) fn from_leave(reason: Option<&str>, is_own: bool) -> RebalanceCause {
         match reason.unwrap_or_default() {
             // Sent by the Java consumer and by Connect workers.
             reason if reason.contains("poll timeout has expired") => RebalanceCause::PollInterval,
@@ -143,7 +143,7 @@ impl RebalanceCause {
     }
 
     /// True if the event gets a history entry even without a rebalance.
-    pub(super) fn stands_alone(self) -> bool {
+    pub(super) fn is_standalone(self) -> bool {
         matches!(self, RebalanceCause::StaticLeft | RebalanceCause::StaticReplaced | RebalanceCause::Fenced)
     }
 }
@@ -184,10 +184,10 @@ impl RebalanceTrigger {
             session_timeout_ms: 0,
             rebalance_timeout_ms: 0,
             connection: None,
-            was_quiet: false,
+            was_idle: false,
             may_fall_silent: false,
-            fell_silent_on_time: false,
-            lived_on: false,
+            stopped_at_timeout: false,
+            was_alive_after: false,
         }
     }
 
@@ -197,7 +197,7 @@ impl RebalanceTrigger {
         // problem.
         let would_leave = !self.is_static() && !self.may_fall_silent;
         let is_explained = self.reason.is_some() || (self.cause == RebalanceCause::SessionExpired && would_leave);
-        self.was_quiet && (self.lived_on || self.fell_silent_on_time) && !is_explained
+        self.was_idle && (self.was_alive_after || self.stopped_at_timeout) && !is_explained
     }
 
     /// True if the event indicates an application failure. Session expiry of a static member of the classic protocol
@@ -215,23 +215,23 @@ impl RebalanceTrigger {
 
     /// Determines whether a departed member had stopped making progress, given when it joined and when its committed
     /// offsets last changed.
-    pub(super) fn judge_quiet(&mut self, joined_ms: Option<WallMillis>, moved_ms: Option<WallMillis>) {
+    pub(super) fn evaluate_idle(&mut self, joined_ms: Option<WallMillis>, moved_ms: Option<WallMillis>) {
         let silent_ms = if self.cause == RebalanceCause::SessionExpired { self.session_timeout_ms } else { 0 };
         let gone_ms = self.at_ms - i64::from(silent_ms);
         let timeout_ms = i64::from(self.rebalance_timeout_ms);
         let is_before = |at_ms: Option<WallMillis>, by_ms| at_ms.is_none_or(|at| gone_ms.saturating_sub(at) >= by_ms);
-        let join_slack_ms = if silent_ms > 0 { QUIET_SLACK_MS } else { JOIN_SLACK_MS };
-        self.was_quiet = timeout_ms > 0
+        let join_slack_ms = if silent_ms > 0 { IDLE_SLACK_MS } else { JOIN_SLACK_MS };
+        self.was_idle = timeout_ms > 0
             && is_before(joined_ms, timeout_ms - join_slack_ms)
-            && is_before(moved_ms, (timeout_ms - QUIET_SLACK_MS).max(QUIET_MS_MIN));
-        let on_time = (timeout_ms - QUIET_SLACK_MS).max(timeout_ms / 2)..=timeout_ms + QUIET_SLACK_MS;
+            && is_before(moved_ms, (timeout_ms - IDLE_SLACK_MS).max(IDLE_MS_MIN));
+        let on_time = (timeout_ms - IDLE_SLACK_MS).max(timeout_ms / 2)..=timeout_ms + IDLE_SLACK_MS;
         let is_on_time = joined_ms.max(moved_ms).is_some_and(|at_ms| on_time.contains(&gone_ms.saturating_sub(at_ms)));
-        self.fell_silent_on_time = self.may_fall_silent && silent_ms > 0 && is_on_time;
+        self.stopped_at_timeout = self.may_fall_silent && silent_ms > 0 && is_on_time;
     }
 }
 
-impl RebalanceNotes {
-    pub(super) fn push(&mut self, mut trigger: RebalanceTrigger, reason: Option<&Arc<str>>, read: ReadPartitions) {
+impl RebalanceDetails {
+    pub(super) fn push(&mut self, mut trigger: RebalanceTrigger, reason: Option<&Arc<str>>, read: ConsumedPartitions) {
         trigger.reason = reason.filter(|reason| !reason.is_empty()).map(shortened);
         if matches!(trigger.cause, RebalanceCause::SlowToRejoin | RebalanceCause::SlowToRevoke) {
             self.awaited.clone_from(&trigger.member);
@@ -240,13 +240,13 @@ impl RebalanceNotes {
     }
 }
 
-impl SignOfLife {
+impl LivenessEvidence {
     /// True if this evidence concerns the member that departed in `departure`.
     pub(super) fn is_of(&self, departure: &RebalanceTrigger) -> bool {
         let Some(gone) = &departure.member else { return false };
         match self {
-            SignOfLife::Connected(member_id) => gone.member_id == shortened(member_id),
-            SignOfLife::Joins { member, connection, reason } => {
+            LivenessEvidence::Connected(member_id) => gone.member_id == shortened(member_id),
+            LivenessEvidence::Joins { member, connection, reason } => {
                 // The Java consumer sends this reason after it has given up its membership.
                 let says_so = reason.as_deref() == Some("consumer pro-actively leaving the group");
                 let is_connected = connection.is_some() && *connection == departure.connection;

@@ -44,7 +44,7 @@ pub(super) struct InitialDelay {
     /// How much longer the group may wait after that.
     pub(super) remaining_ms: i64,
     /// A member joined during the current wait.
-    pub(super) was_joined: bool,
+    pub(super) has_new_member: bool,
 }
 
 /// A classic group, including both its hard (persisted) and soft (in-memory) state.
@@ -127,7 +127,7 @@ impl ClassicGroup {
     }
 
     /// True if the group has no members, and none that is about to join.
-    pub(super) fn is_deserted(&self) -> bool {
+    pub(super) fn is_vacant(&self) -> bool {
         self.phase == ClassicPhase::Empty && self.pending.is_empty()
     }
 
@@ -148,7 +148,7 @@ impl ClassicGroup {
             return !protocol_type.is_empty() && !protocols.is_empty();
         }
         self.protocol_type.as_deref() == Some(protocol_type)
-            && protocols.iter().any(|offered| self.members.all_offer(&offered.name))
+            && protocols.iter().any(|offered| self.members.all_support(&offered.name))
     }
 
     /// Selects the protocol for the next generation: among the protocols that all members support, the one that most
@@ -157,8 +157,12 @@ impl ClassicGroup {
     pub(super) fn vote(&self) -> Option<Arc<str>> {
         let leader = self.leader.as_ref().and_then(|leader| self.members.get(leader));
         let leader = leader.or_else(|| self.members.iter().next().map(|(_, member)| member))?;
-        let common: Vec<&Arc<str>> =
-            leader.protocols.iter().map(|offered| &offered.name).filter(|name| self.members.all_offer(name)).collect();
+        let common: Vec<&Arc<str>> = leader
+            .protocols
+            .iter()
+            .map(|offered| &offered.name)
+            .filter(|name| self.members.all_support(name))
+            .collect();
         let mut votes = vec![0usize; common.len()];
         for (_, member) in self.members.iter() {
             let place = |offered: &Protocol| common.iter().position(|name| **name == offered.name);
@@ -183,7 +187,7 @@ impl ClassicGroup {
 
     /// True if `member_id` may join a group of at most `size_max` members. During the join phase, only the members that
     /// have joined are counted, not all known members, so lowering the limit removes the members that join last.
-    pub(super) fn has_room_for(&self, member_id: &str, size_max: usize) -> bool {
+    pub(super) fn has_capacity_for(&self, member_id: &str, size_max: usize) -> bool {
         let known = self.members.get(member_id);
         match self.phase {
             ClassicPhase::Empty => true,

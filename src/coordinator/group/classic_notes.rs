@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::causes::{MemberLabel, ReadPartitions, RebalanceCause, RebalanceTrigger, SignOfLife};
+use super::causes::{ConsumedPartitions, LivenessEvidence, MemberLabel, RebalanceCause, RebalanceTrigger};
 use super::classic::ClassicGroup;
 use super::embedded::{ConsumerAssignment, ConsumerSubscription, NamedPartitions};
 use super::requests::{JoinGroup, MemberId};
@@ -31,7 +31,7 @@ impl ClassicGroup {
         cause: RebalanceCause,
         member_id: &str,
         now: WallMillis,
-    ) -> Option<(RebalanceTrigger, ReadPartitions)> {
+    ) -> Option<(RebalanceTrigger, ConsumedPartitions)> {
         let member = self.members.get(member_id)?;
         let trigger = RebalanceTrigger {
             member: self.label(member_id),
@@ -99,9 +99,9 @@ impl ClassicGroup {
 
 impl JoinGroup {
     /// Returns this join as evidence that an earlier member's process is still alive.
-    pub(super) fn sign_of_life(&self, member_id: &MemberId) -> SignOfLife {
+    pub(super) fn liveness_evidence(&self, member_id: &MemberId) -> LivenessEvidence {
         let member = MemberLabel::new(member_id, self.instance_id.as_ref(), (&self.client_id, &self.client_host));
-        SignOfLife::Joins { member, connection: self.connection, reason: self.reason.clone() }
+        LivenessEvidence::Joins { member, connection: self.connection, reason: self.reason.clone() }
     }
 }
 

@@ -215,7 +215,7 @@ impl GroupShard {
             let Some(rule) = entry.group.expiry(topics.as_ref()) else { continue };
             let expired = self.offsets.expired(group_id, rule, now, limits.offsets_retention_ms);
             expired.tombstones.into_iter().for_each(|record| tombstones.push(record));
-            if expired.all && entry.group.is_deserted() {
+            if expired.all && entry.group.is_vacant() {
                 entry.group.tombstones(group_id).into_iter().for_each(|record| tombstones.push(record));
             }
             if tombstones.is_full {

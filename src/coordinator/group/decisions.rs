@@ -1,7 +1,7 @@
 //! Converts the update of one group into a decision of its shard (pure).
 
 use super::GroupShard;
-use super::causes::RebalanceNotes;
+use super::causes::RebalanceDetails;
 use super::modern::update::ModernUpdate;
 use super::modern::{GroupKind, ModernGroup};
 use super::requests::{GroupId, GroupState};
@@ -13,20 +13,20 @@ use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::WallMillis;
 
 /// The next state of one group.
-pub struct SoftGroup {
+pub struct GroupSoftState {
     pub(super) id: GroupId,
     /// The group's state before the decision.
     pub(super) was: GroupState,
     pub(super) group: Group,
     /// The time of the decision.
     pub(super) now: WallMillis,
-    pub(super) notes: RebalanceNotes,
+    pub(super) notes: RebalanceDetails,
 }
 
 impl ClassicUpdate {
     pub(super) fn into_decision(self) -> Decision<GroupShard> {
         let group = Group::Classic(self.group);
-        let next = Some(SoftGroup { id: self.id, was: self.was, group, now: self.now, notes: self.notes });
+        let next = Some(GroupSoftState { id: self.id, was: self.was, group, now: self.now, notes: self.notes });
         Decision { records: self.records, next, answers: self.responses, timers: self.timers, ..Decision::nothing() }
     }
 }
@@ -37,7 +37,7 @@ where
 {
     pub(super) fn into_decision(mut self) -> Decision<GroupShard> {
         let now = self.context.now;
-        let notes = self.take_notes();
+        let notes = self.take_details();
         let next = match self.downgraded {
             Some(classic) => {
                 self.records.extend(classic.records);
@@ -50,7 +50,7 @@ where
                 has_changed.then(|| Group::from(self.group))
             }
         };
-        let next = next.map(|group| SoftGroup {
+        let next = next.map(|group| GroupSoftState {
             id: self.id,
             was: self.was.unwrap_or_else(|| group.state()),
             group,

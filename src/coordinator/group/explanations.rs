@@ -4,7 +4,7 @@
 //! have permission to see it.
 
 use super::causes::{RebalanceCause, RebalanceTrigger};
-use ottla_base::phrases::{printable, time_span};
+use ottla_base::phrases::{format_duration, printable};
 
 const POLL_MORE_OFTEN: &str = "Call poll() more often: process fewer records per call (max.poll.records in Java), move \
                                slow work to another thread, or raise max.poll.interval.ms.";
@@ -42,8 +42,8 @@ impl RebalanceTrigger {
     /// Explains the cause to an application developer.
     pub fn sentence(&self) -> String {
         let who = self.subject();
-        let session = time_span(self.session_timeout_ms.into());
-        let timeout = time_span(self.rebalance_timeout_ms.into());
+        let session = format_duration(self.session_timeout_ms.into());
+        let timeout = format_duration(self.rebalance_timeout_ms.into());
         let saying = self.reason.as_deref().map_or_else(String::new, |reason| format!(": \"{}\"", printable(reason)));
         let removed = |what: &str| format!("{who} was removed because it {what}.");
         match self.cause {
@@ -128,12 +128,12 @@ impl RebalanceTrigger {
 
     /// True if the member left without giving a reason and did not shut down.
     fn is_unexplained(&self) -> bool {
-        self.lived_on && self.reason.is_none()
+        self.was_alive_after && self.reason.is_none()
     }
 
     fn evidence(&self) -> &'static str {
         match self.cause {
-            RebalanceCause::SessionExpired if !self.lived_on => {
+            RebalanceCause::SessionExpired if !self.was_alive_after => {
                 "the consumer made no progress for max.poll.interval.ms, and then its session expired"
             }
             RebalanceCause::SessionExpired | RebalanceCause::StaticReplaced | RebalanceCause::Fenced => {

@@ -6,7 +6,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::causes::{MemberLabel, ReadPartitions, RebalanceCause, RebalanceNotes, RebalanceTrigger, SignOfLife};
+use super::causes::{
+    ConsumedPartitions, LivenessEvidence, MemberLabel, RebalanceCause, RebalanceDetails, RebalanceTrigger,
+};
 use super::requests::{GroupId, MemberStillConnected};
 use ottla_base::ids::WallMillis;
 
@@ -46,14 +48,14 @@ pub(super) struct RebalanceHistory {
 }
 
 /// The state of a group after a decision, limited to what the history needs.
-pub(super) struct GroupAfter<'a> {
+pub(super) struct GroupAfterDecision<'a> {
     pub(super) id: &'a GroupId,
     pub(super) now: WallMillis,
     pub(super) members: usize,
     /// True if every member has its assignment.
-    pub(super) is_settled: &'a dyn Fn() -> bool,
+    pub(super) is_stable: &'a dyn Fn() -> bool,
     /// When the committed offset of one of these partitions last changed.
-    pub(super) moved_ms: &'a dyn Fn(&ReadPartitions) -> Option<WallMillis>,
+    pub(super) advanced_ms: &'a dyn Fn(&ConsumedPartitions) -> Option<WallMillis>,
 }
 
 impl RebalanceHistory {
@@ -69,11 +71,15 @@ impl RebalanceHistory {
     }
 
     /// Records the rebalance notes of a decision. Returns the cause of the rebalance that the decision is part of.
-    pub(super) fn note(&mut self, group: &GroupAfter<'_>, mut notes: RebalanceNotes) -> Option<RebalanceTrigger> {
+    pub(super) fn note(
+        &mut self,
+        group: &GroupAfterDecision<'_>,
+        mut notes: RebalanceDetails,
+    ) -> Option<RebalanceTrigger> {
         let triggers: Vec<RebalanceTrigger> =
-            notes.triggers.drain(..).map(|(trigger, read)| self.judged(group, trigger, &read)).collect();
+            notes.triggers.drain(..).map(|(trigger, read)| self.annotate_departure(group, trigger, &read)).collect();
         let mut is_open = self.of(group.id).next_back().is_some_and(|last| last.ended_ms.is_none());
-        if !is_open && triggers.iter().any(|trigger| notes.begins || trigger.cause.stands_alone()) {
+        if !is_open && triggers.iter().any(|trigger| notes.begins || trigger.cause.is_standalone()) {
             self.open(group, notes.begins);
             is_open = true;
         }
@@ -85,8 +91,8 @@ impl RebalanceHistory {
             self.bytes += entry.bytes(group.id);
             entry.headline().clone()
         });
-        if let Some(sign) = &notes.sign_of_life {
-            self.note_life(group, sign);
+        if let Some(sign) = &notes.liveness_evidence {
+            self.record_liveness(group, sign);
         }
         while self.order.len() > REBALANCES_MAX || self.bytes > BYTES_MAX {
             let Some(oldest) = self.order.values().next().cloned() else { break };
@@ -96,7 +102,12 @@ impl RebalanceHistory {
     }
 
     /// Annotates a departure with what is known about the member's earlier activity.
-    fn judged(&self, group: &GroupAfter<'_>, mut trigger: RebalanceTrigger, read: &ReadPartitions) -> RebalanceTrigger {
+    fn annotate_departure(
+        &self,
+        group: &GroupAfterDecision<'_>,
+        mut trigger: RebalanceTrigger,
+        read: &ConsumedPartitions,
+    ) -> RebalanceTrigger {
         let Some(member) = trigger.member.as_ref().filter(|_| trigger.cause.is_departure()) else { return trigger };
         // A static member's current membership began no earlier than its previous one ended.
         let came = |earlier: &&RebalanceTrigger| {
@@ -105,15 +116,15 @@ impl RebalanceHistory {
         };
         let earlier = self.of(group.id).flat_map(|entry| &entry.triggers).rfind(came);
         if trigger.cause != RebalanceCause::StaticStayedAway {
-            trigger.judge_quiet(earlier.map(|earlier| earlier.at_ms), (group.moved_ms)(read));
+            trigger.evaluate_idle(earlier.map(|earlier| earlier.at_ms), (group.advanced_ms)(read));
         } else if let Some(left) = earlier.filter(|earlier| earlier.cause == RebalanceCause::StaticLeft) {
-            trigger.was_quiet = left.was_quiet;
-            trigger.lived_on = left.lived_on;
+            trigger.was_idle = left.was_idle;
+            trigger.was_alive_after = left.was_alive_after;
         }
         trigger
     }
 
-    fn open(&mut self, group: &GroupAfter<'_>, is_rebalance: bool) {
+    fn open(&mut self, group: &GroupAfterDecision<'_>, is_rebalance: bool) {
         if self.groups.get(group.id).is_some_and(|entries| entries.len() == REBALANCES_OF_GROUP_MAX) {
             self.drop_oldest(group.id);
         }
@@ -147,16 +158,16 @@ impl RebalanceHistory {
     }
 
     /// Records that a member's process was alive after its last departure.
-    fn note_life(&mut self, group: &GroupAfter<'_>, sign: &SignOfLife) {
+    fn record_liveness(&mut self, group: &GroupAfterDecision<'_>, sign: &LivenessEvidence) {
         // The member may have come back and left again while its connection was watched.
         let until_ms = match sign {
-            SignOfLife::Connected(_) => group.now - MemberStillConnected::AFTER_MS / 2,
-            SignOfLife::Joins { .. } => group.now,
+            LivenessEvidence::Connected(_) => group.now - MemberStillConnected::AFTER_MS / 2,
+            LivenessEvidence::Joins { .. } => group.now,
         };
         let entries = self.groups.get_mut(group.id).into_iter().flatten();
         let is_it = |it: &&mut RebalanceTrigger| it.cause.is_departure() && it.at_ms <= until_ms && sign.is_of(it);
         let Some(departure) = entries.flat_map(|entry| &mut entry.triggers).rfind(is_it) else { return };
-        if !std::mem::replace(&mut departure.lived_on, true) && departure.is_inferred() {
+        if !std::mem::replace(&mut departure.was_alive_after, true) && departure.is_inferred() {
             let member = departure.member.as_ref().map(|member| &*member.member_id);
             tracing::info!(group = &**group.id, member, "group member probably exceeded max.poll.interval.ms");
         }
@@ -174,7 +185,7 @@ impl GroupRebalance {
     fn add(&mut self, trigger: RebalanceTrigger) {
         if self.triggers.len() == TRIGGERS_MAX {
             self.triggers_left_out += 1;
-            let weight = |trigger: &RebalanceTrigger| (trigger.is_fault(), trigger.was_quiet);
+            let weight = |trigger: &RebalanceTrigger| (trigger.is_fault(), trigger.was_idle);
             match self.triggers[1..].iter().rposition(|kept| weight(kept) < weight(&trigger)) {
                 Some(place) => drop(self.triggers.remove(place + 1)),
                 None => return,
@@ -183,7 +194,7 @@ impl GroupRebalance {
         self.triggers.push(trigger);
     }
 
-    fn advance(&mut self, group: &GroupAfter<'_>, notes: &RebalanceNotes) {
+    fn advance(&mut self, group: &GroupAfterDecision<'_>, notes: &RebalanceDetails) {
         if let Some(member) = &notes.awaited {
             self.slowest = Some((member.clone(), (group.now - self.began_ms).max(0)));
         }
@@ -192,14 +203,14 @@ impl GroupRebalance {
             *self.moved.get_or_insert(0) += moved;
             // A leader that sees new partitions rejoins, and only the Java client gives the reason.
             if let [only] = &mut self.triggers[..]
-                && notes.has_other_partitions
+                && notes.partition_count_changed
                 && (only.cause, &only.reason) == (RebalanceCause::Rejoined, &None)
             {
                 only.cause = RebalanceCause::PartitionsChanged;
             }
         }
         self.members = group.members;
-        if !self.is_rebalance || (group.is_settled)() {
+        if !self.is_rebalance || (group.is_stable)() {
             self.ended_ms = Some(group.now.max(self.began_ms));
         }
     }
@@ -219,9 +230,9 @@ mod tests {
     use super::*;
 
     fn rebalance(history: &mut RebalanceHistory, id: &str, now: WallMillis, causes: &[RebalanceCause]) {
-        let mut notes = RebalanceNotes { begins: true, ..RebalanceNotes::default() };
+        let mut notes = RebalanceDetails { begins: true, ..RebalanceDetails::default() };
         causes.iter().for_each(|cause| notes.push(RebalanceTrigger::new(*cause, now), None, Vec::new()));
-        let group = GroupAfter { id: &id.into(), now, members: 1, is_settled: &|| true, moved_ms: &|_| None };
+        let group = GroupAfterDecision { id: &id.into(), now, members: 1, is_stable: &|| true, advanced_ms: &|_| None };
         history.note(&group, notes);
     }
 

@@ -21,7 +21,7 @@ const NEW_MEMBER_JOIN_TIMEOUT_MS: i64 = 5 * 60 * 1000;
 
 impl JoinGroup {
     /// True if every string fits in a group record. Requests in the flexible versions can carry longer strings.
-    pub(super) fn fits_a_record(&self) -> bool {
+    pub(super) fn fits_in_record(&self) -> bool {
         let names = self.protocols.iter().map(|protocol| &*protocol.name);
         let instance = self.instance_id.as_deref();
         [&*self.group, &*self.new_member_id, &*self.client_id, &*self.client_host, &*self.protocol_type]
@@ -35,21 +35,21 @@ impl JoinGroup {
 impl ClassicUpdate {
     /// Handles a JoinGroup request.
     pub(super) fn join(&mut self, request: JoinGroup, id: RequestId) {
-        if !self.group.has_room_for(&request.member_id, self.limits.max_size) {
+        if !self.group.has_capacity_for(&request.member_id, self.limits.max_size) {
             self.remove_member(&request.member_id);
             self.remove_pending(&request.member_id);
-            self.refuse_join(id, ErrorCode::GroupMaxSizeReached, "");
+            self.reject_join(id, ErrorCode::GroupMaxSizeReached, "");
             return self.complete_join_if_all_joined();
         }
         if !self.group.supports(&request.protocol_type, &request.protocols) {
-            return self.refuse_join(id, ErrorCode::InconsistentGroupProtocol, &request.member_id);
+            return self.reject_join(id, ErrorCode::InconsistentGroupProtocol, &request.member_id);
         }
         if request.member_id.is_empty() {
             self.join_new(request, id);
         } else if request.instance_id.is_none() && self.remove_pending(&request.member_id) {
             self.add_member(request.member_id.clone(), request, id);
         } else if let Err(code) = self.group.member(&request.member_id, request.instance_id.as_deref()) {
-            self.refuse_join(id, code, &request.member_id);
+            self.reject_join(id, code, &request.member_id);
         } else {
             self.join_known(request, id);
         }
@@ -64,7 +64,7 @@ impl ClassicUpdate {
             }
             let timer = GroupTimer::PendingMember(self.id.clone(), member_id.clone());
             self.timers.push(TimerChange::Set(timer, after(self.now, request.session_timeout_ms)));
-            self.refuse_join(id, ErrorCode::MemberIdRequired, &member_id);
+            self.reject_join(id, ErrorCode::MemberIdRequired, &member_id);
             self.group.pending.insert(member_id);
             return;
         };
@@ -102,7 +102,7 @@ impl ClassicUpdate {
     fn add_member(&mut self, member_id: MemberId, request: JoinGroup, id: RequestId) {
         let group = &mut self.group;
         if let ClassicPhase::PreparingRebalance(Some(delay)) = &mut group.phase {
-            delay.was_joined = true;
+            delay.has_new_member = true;
         }
         if group.members.is_empty() {
             group.protocol_type = Some(request.protocol_type.clone());
@@ -113,7 +113,7 @@ impl ClassicUpdate {
         if let Some(instance) = &request.instance_id {
             group.instances.insert(instance.clone(), member_id.clone());
         }
-        self.notes.sign_of_life = Some(request.sign_of_life(&member_id));
+        self.notes.liveness_evidence = Some(request.liveness_evidence(&member_id));
         group.members.insert(member_id.clone(), ClassicMember::joining(request, id));
         self.note(RebalanceCause::Joined, &member_id, None);
         let timer = GroupTimer::Session(self.id.clone(), member_id);
@@ -125,7 +125,7 @@ impl ClassicUpdate {
     fn rejoin(&mut self, member_id: &MemberId, request: JoinGroup, id: RequestId) {
         let earlier = self.group.members.change(member_id, |member| member.rejoin(request, id));
         if let Some(earlier) = earlier.flatten() {
-            self.refuse_join(earlier, ErrorCode::RebalanceInProgress, member_id);
+            self.reject_join(earlier, ErrorCode::RebalanceInProgress, member_id);
         }
     }
 
@@ -135,7 +135,7 @@ impl ClassicUpdate {
         let old_leader = self.group.leader.clone();
         let takes_skip_assignment = request.takes_skip_assignment;
         self.note(RebalanceCause::StaticReplaced, &old_id, None);
-        self.notes.sign_of_life = Some(request.sign_of_life(&new_id));
+        self.notes.liveness_evidence = Some(request.liveness_evidence(&new_id));
         self.rename_static(&old_id, &new_id);
         self.rejoin(&new_id, request, id);
         self.set_session_timer(&new_id);
@@ -179,7 +179,7 @@ impl ClassicUpdate {
         }
         group.members.insert(new_id.clone(), member);
         if let Some(parked) = joining {
-            self.refuse_join(parked, ErrorCode::FencedInstanceId, old_id);
+            self.reject_join(parked, ErrorCode::FencedInstanceId, old_id);
         }
         if let Some(parked) = syncing {
             self.responses.push((parked, Err(ErrorCode::FencedInstanceId)));

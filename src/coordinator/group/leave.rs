@@ -44,7 +44,7 @@ impl ClassicUpdate {
             leaving.member_id.clone()
         };
         let is_own = group.members.get(&leaving.member_id).is_some_and(|member| &*member.client_id == client_id);
-        self.note(RebalanceCause::of_leave(leaving.reason.as_deref(), is_own), &member_id, leaving.reason.as_ref());
+        self.note(RebalanceCause::from_leave(leaving.reason.as_deref(), is_own), &member_id, leaving.reason.as_ref());
         self.remove_member(&member_id);
         Ok(())
     }

@@ -21,7 +21,7 @@ pub(super) struct ClassicMembers {
     /// The number of members that support each protocol.
     offers: OrdMap<Arc<str>, usize>,
     /// The total size of the members' protocol names and metadata.
-    offered_bytes: usize,
+    protocol_bytes: usize,
 }
 
 impl ClassicMembers {
@@ -53,12 +53,12 @@ impl ClassicMembers {
     }
 
     /// The total size of the metadata that the members joined with.
-    pub(super) fn offered_bytes(&self) -> usize {
-        self.offered_bytes
+    pub(super) fn protocol_bytes(&self) -> usize {
+        self.protocol_bytes
     }
 
     /// True if every member offers the protocol.
-    pub(super) fn all_offer(&self, protocol: &str) -> bool {
+    pub(super) fn all_support(&self, protocol: &str) -> bool {
         self.offers.get(protocol).copied().unwrap_or(0) == self.members.len()
     }
 
@@ -84,8 +84,8 @@ impl ClassicMembers {
         self.joining = self.joining + usize::from(member.joining.is_some()) - usize::from(was_joining);
         if !Arc::ptr_eq(&offered, &member.protocols) {
             let offers = member.protocols.clone();
-            self.count_offers(&offers, true);
-            self.count_offers(&offered, false);
+            self.count_protocols(&offers, true);
+            self.count_protocols(&offered, false);
         }
         Some(result)
     }
@@ -93,12 +93,12 @@ impl ClassicMembers {
     fn count(&mut self, member: &ClassicMember, is_new: bool) {
         let joining = usize::from(member.joining.is_some());
         self.joining = if is_new { self.joining + joining } else { self.joining - joining };
-        self.count_offers(&member.protocols, is_new);
+        self.count_protocols(&member.protocols, is_new);
     }
 
-    fn count_offers(&mut self, protocols: &[Protocol], is_new: bool) {
+    fn count_protocols(&mut self, protocols: &[Protocol], is_new: bool) {
         let bytes: usize = protocols.iter().map(|offered| offered.name.len() + offered.metadata.len()).sum();
-        self.offered_bytes = if is_new { self.offered_bytes + bytes } else { self.offered_bytes - bytes };
+        self.protocol_bytes = if is_new { self.protocol_bytes + bytes } else { self.protocol_bytes - bytes };
         // A client may name a protocol twice.
         let names: BTreeSet<&Arc<str>> = protocols.iter().map(|offered| &offered.name).collect();
         names.into_iter().for_each(|name| count(&mut self.offers, name, is_new));
@@ -112,10 +112,10 @@ mod tests {
     #[test]
     fn the_counts_follow_every_change() {
         let mut members = ClassicMembers::default();
-        assert!(members.all_offer("any"), "a group without members accepts every protocol");
+        assert!(members.all_support("any"), "a group without members accepts every protocol");
         members.insert("a".into(), ClassicMember { joining: Some(1), ..ClassicMember::offering(&["x", "x", "y"]) });
         members.insert("b".into(), ClassicMember::offering(&["y"]));
-        assert!(members.all_offer("y") && !members.all_offer("x"));
+        assert!(members.all_support("y") && !members.all_support("x"));
         assert_eq!(members.joining_count(), 1);
 
         assert_eq!(members.change("b", |member| member.joining.replace(2)), Some(None));
@@ -124,11 +124,11 @@ mod tests {
         assert_eq!(members.joining_count(), 1);
 
         members.change("b", |member| member.protocols = ClassicMember::offering(&["x"]).protocols);
-        assert!(members.all_offer("x") && !members.all_offer("y"));
+        assert!(members.all_support("x") && !members.all_support("y"));
         members.insert("b".into(), ClassicMember::offering(&["y"]));
         assert_eq!(members.joining_count(), 0);
         assert!(members.remove("b").is_some() && members.remove("b").is_none());
-        assert!(members.all_offer("x") && members.all_offer("y"));
+        assert!(members.all_support("x") && members.all_support("y"));
         members.remove("a");
         assert_eq!(members, ClassicMembers::default());
     }

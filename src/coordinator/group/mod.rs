@@ -56,25 +56,25 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use self::causes::{ConsumedPartitions, LivenessEvidence, RebalanceDetails};
 pub use self::causes::{MemberLabel, RebalanceTrigger};
-use self::causes::{ReadPartitions, RebalanceNotes, SignOfLife};
 use self::classic::ClassicGroup;
 pub use self::consumer::messages::*;
 use self::consumer::{ConsumerGroup, ConsumerUpdate};
-pub use self::decisions::SoftGroup;
+pub use self::decisions::GroupSoftState;
 use self::decisions::{change, not_found};
 pub use self::history::GroupRebalance;
-use self::history::{GroupAfter, RebalanceHistory};
+use self::history::{GroupAfterDecision, RebalanceHistory};
 use self::limits::{GroupLimits, after};
 pub use self::offsets::OFFSET_BYTES;
 use self::offsets::{Committed, Offsets};
-pub use self::pace::OffsetPace;
+pub use self::pace::OffsetRate;
 pub use self::partitions::{PartitionSet, PartitionsByTopic};
 use self::record::GroupRecord;
 pub use self::requests::*;
 pub use self::share::messages::*;
 use self::share::{ShareGroup, ShareUpdate};
-pub use self::standing::{GroupStanding, PacedOffset, ReadGroupStandings};
+pub use self::standing::{GroupStatusSnapshot, OffsetWithRate, ReadGroupStandings};
 use self::streams::StreamsGroup;
 pub use self::streams::messages::*;
 pub use self::streams::record as streams_records;
@@ -174,7 +174,7 @@ impl GroupShard {
                 Group::Consumer(group) => Ok(ConsumerUpdate::new(context, id.clone(), group.clone())),
                 Group::Classic(classic) if request.epoch == 0 => {
                     // A group that only stores offsets has no record that needs to be deleted.
-                    if *is_stored || !classic.is_deserted() {
+                    if *is_stored || !classic.is_vacant() {
                         ConsumerUpdate::upgrade(context, id, classic)
                     } else {
                         new()
@@ -228,7 +228,7 @@ impl GroupShard {
         let is_foreign = self.is_foreign(&request.group);
         let code = if !GroupLimits::of(context).session_timeout_ms.contains(&request.session_timeout_ms) {
             ErrorCode::InvalidSessionTimeout
-        } else if !request.fits_a_record() {
+        } else if !request.fits_in_record() {
             ErrorCode::InvalidRequest
         } else if !request.member_id.is_empty() && !self.groups.contains_key(&request.group) {
             ErrorCode::UnknownMemberId
@@ -244,12 +244,12 @@ impl GroupShard {
             let empty = (!self.groups.contains_key(&request.group)).then(|| update.group.to_value());
             update.join(request, id);
             // As in Kafka, the first record of a new group describes it before any member has joined.
-            if let Some(value) = empty.filter(|_| !update.group.is_deserted()) {
+            if let Some(value) = empty.filter(|_| !update.group.is_vacant()) {
                 update.records.insert(0, GroupRecord::ClassicGroup(update.id.clone(), Some(value)));
             }
             return update.into_decision();
         };
-        Decision::answer(id, GroupResponse::JoinGroup(Err(JoinRefused { code, member_id: request.member_id })))
+        Decision::answer(id, GroupResponse::JoinGroup(Err(JoinRejected { code, member_id: request.member_id })))
     }
 
     fn sync(&self, context: &DecisionContext<'_>, request: SyncGroup, id: RequestId) -> Decision<GroupShard> {
@@ -327,16 +327,16 @@ impl GroupShard {
                 shared: self.share(id).map_or_else(Vec::new, ShareGroup::shared_partitions),
             }
         };
-        self.of_applications().map(overview).collect()
+        self.application_groups().map(overview).collect()
     }
 
     /// The groups whose lag is meaningful. A delay topic's group is excluded, because its offset stays at a record
     /// until that record is due.
-    fn of_applications(&self) -> impl Iterator<Item = (&GroupId, &GroupEntry)> {
+    fn application_groups(&self) -> impl Iterator<Item = (&GroupId, &GroupEntry)> {
         self.groups.iter().filter(|(id, _)| !id.starts_with(DELAY_GROUP_PREFIX))
     }
 
-    fn standings(&self, context: &DecisionContext<'_>, requested: &ReadGroupStandings) -> Vec<GroupStanding> {
+    fn statuses(&self, context: &DecisionContext<'_>, requested: &ReadGroupStandings) -> Vec<GroupStatusSnapshot> {
         let (only_group, only_topic) = match requested {
             ReadGroupStandings::Of(group) => (Some(group), None),
             ReadGroupStandings::Reading(topic) => (None, Some(topic)),
@@ -347,11 +347,11 @@ impl GroupShard {
             let mut offsets = Vec::new();
             let topics = self.offsets.topics_of(id).filter(|topic| is_requested(topic));
             for topic in topics.filter_map(|topic| context.image.topics.by_name(topic)) {
-                for (partition, committed, pace) in self.offsets.paced(id, &topic.name) {
+                for (partition, committed, pace) in self.offsets.with_rates(id, &topic.name) {
                     // A negative offset means that there is no offset.
                     if committed.is_for(topic.id) && committed.offset >= 0 {
                         let id = TopicIdPartition { topic: topic.id, partition };
-                        offsets.push(PacedOffset { topic: topic.name.clone(), id, offset: committed.offset, pace });
+                        offsets.push(OffsetWithRate { topic: topic.name.clone(), id, offset: committed.offset, pace });
                     }
                 }
             }
@@ -359,7 +359,7 @@ impl GroupShard {
             let shared = self.share(id).map_or_else(Vec::new, ShareGroup::shared_partitions);
             let is_user = subscribed.iter().chain(shared.iter().map(|shared| &shared.topic)).any(is_requested);
             let rebalances = || self.history.of(id).filter(|entry| entry.is_rebalance);
-            (only_topic.is_none() || is_user || !offsets.is_empty()).then(|| GroupStanding {
+            (only_topic.is_none() || is_user || !offsets.is_empty()).then(|| GroupStatusSnapshot {
                 listed: entry.listed(id),
                 members: entry.group.size(),
                 subscribed,
@@ -372,16 +372,16 @@ impl GroupShard {
         };
         match only_group {
             Some(id) => self.groups.get_key_value(id).and_then(standing).into_iter().collect(),
-            None => self.of_applications().filter_map(standing).collect(),
+            None => self.application_groups().filter_map(standing).collect(),
         }
     }
 
     /// Records that a departed member is still connected. Only the group's rebalance history changes.
     fn still_connected(&self, now: WallMillis, request: MemberStillConnected, id: RequestId) -> Decision<GroupShard> {
-        let sign_of_life = Some(SignOfLife::Connected(request.member_id));
-        let notes = RebalanceNotes { sign_of_life, ..RebalanceNotes::default() };
+        let liveness_evidence = Some(LivenessEvidence::Connected(request.member_id));
+        let notes = RebalanceDetails { liveness_evidence, ..RebalanceDetails::default() };
         let group = self.groups.get(&request.group).map(|entry| entry.group.clone());
-        let next = group.map(|group| SoftGroup { id: request.group, was: group.state(), group, now, notes });
+        let next = group.map(|group| GroupSoftState { id: request.group, was: group.state(), group, now, notes });
         Decision { next, ..Decision::answer(id, GroupResponse::MemberStillConnected(())) }
     }
 
@@ -425,9 +425,9 @@ impl GroupShard {
     }
 
     /// Applies a change to one group, and updates its memory accounting.
-    fn counting(&mut self, id: &GroupId, change: impl FnOnce(&mut GroupShard)) {
+    fn with_accounting(&mut self, id: &GroupId, change: impl FnOnce(&mut GroupShard)) {
         let bytes = |shard: &GroupShard| {
-            let offered = shard.classic(id).map_or(0, |group| group.members.offered_bytes());
+            let offered = shard.classic(id).map_or(0, |group| group.members.protocol_bytes());
             shard.groups.get(id).map_or([0, 0], |it| [GROUP_BYTES + id.len(), it.group.size() * MEMBER_BYTES + offered])
         };
         let before = bytes(self);
@@ -461,8 +461,8 @@ impl GroupShard {
     }
 
     /// Drops a group that has no members, no record and no offsets.
-    fn forget_unused(&mut self, id: &GroupId) {
-        let is_unused = |entry: &GroupEntry| !entry.is_stored && entry.group.is_deserted();
+    fn remove_unused(&mut self, id: &GroupId) {
+        let is_unused = |entry: &GroupEntry| !entry.is_stored && entry.group.is_vacant();
         if self.groups.get(id).is_some_and(is_unused) && !self.offsets.has_group(id) {
             self.groups.remove(id);
         }
@@ -473,7 +473,7 @@ impl Shard for GroupShard {
     type Request = GroupRequest;
     type Answer = GroupResponse;
     type Record = GroupRecord;
-    type Soft = SoftGroup;
+    type Soft = GroupSoftState;
     type Timer = GroupTimer;
 
     fn decide(&self, context: &DecisionContext<'_>, request: GroupRequest, id: RequestId) -> Decision<GroupShard> {
@@ -494,7 +494,7 @@ impl Shard for GroupShard {
             GroupRequest::ListGroups(request) => Decision::answer(id, GroupResponse::ListGroups(self.list(&request))),
             GroupRequest::SummarizeGroups(_) => Decision::answer(id, GroupResponse::SummarizeGroups(self.overview())),
             GroupRequest::ReadGroupStandings(requested) => {
-                Decision::answer(id, GroupResponse::ReadGroupStandings(self.standings(context, &requested)))
+                Decision::answer(id, GroupResponse::ReadGroupStandings(self.statuses(context, &requested)))
             }
             GroupRequest::MemberStillConnected(request) => self.still_connected(context.now, request, id),
             GroupRequest::DeleteGroup(DeleteGroup(group)) => self.delete(&group, id),
@@ -545,7 +545,7 @@ impl Shard for GroupShard {
         }
         if let Some(share) = self.share(group) {
             let mut update = ShareUpdate::new(context, group.clone(), share.clone());
-            if let Some(member_id) = update.note_expiry(timer) {
+            if let Some(member_id) = update.record_expiry(timer) {
                 update.fence_member(&member_id);
             }
             return update.into_decision();
@@ -570,23 +570,23 @@ impl Shard for GroupShard {
     }
 
     fn replay(&mut self, offset: Offset, record: GroupRecord, transaction: Option<ProducerId>) {
-        self.counting(&record.group().clone(), |shard| shard.apply(offset, record, transaction));
+        self.with_accounting(&record.group().clone(), |shard| shard.apply(offset, record, transaction));
     }
 
     fn end_transaction(&mut self, _offset: Offset, producer: ProducerId, committed: bool) {
         for group in self.offsets.end_transaction(producer, committed) {
-            self.counting(&group, |shard| shard.forget_unused(&group));
+            self.with_accounting(&group, |shard| shard.remove_unused(&group));
         }
     }
 
-    fn adopt(&mut self, next: SoftGroup) {
-        let SoftGroup { id, was, group, now, notes } = next;
-        let moved_ms = |read: &ReadPartitions| {
-            read.iter().filter_map(|(topic, index)| Some(self.offsets.pace(&id, topic, *index)?.moved_ms)).max()
+    fn adopt(&mut self, next: GroupSoftState) {
+        let GroupSoftState { id, was, group, now, notes } = next;
+        let advanced_ms = |read: &ConsumedPartitions| {
+            read.iter().filter_map(|(topic, index)| Some(self.offsets.pace(&id, topic, *index)?.advanced_ms)).max()
         };
         let members = group.size();
-        let is_settled = || group.is_settled();
-        let after = GroupAfter { id: &id, now, members, is_settled: &is_settled, moved_ms: &moved_ms };
+        let is_stable = || group.is_stable();
+        let after = GroupAfterDecision { id: &id, now, members, is_stable: &is_stable, advanced_ms: &advanced_ms };
         let trigger = self.history.note(&after, notes);
         if was != group.state() {
             let state = group.state().name();
@@ -597,9 +597,9 @@ impl Shard for GroupShard {
             let member = trigger.and_then(|trigger| trigger.member.as_ref()).map(|member| &*member.member_id);
             tracing::info!(group = &*id, state, generation, members, cause, member, reason, "group changed state");
         }
-        self.counting(&id, |shard| {
+        self.with_accounting(&id, |shard| {
             shard.groups.entry(id.clone()).or_insert_with(GroupEntry::unknown).group = group;
-            shard.forget_unused(&id);
+            shard.remove_unused(&id);
         });
     }
 

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 
-use super::causes::{MemberLabel, ReadPartitions};
+use super::causes::{ConsumedPartitions, MemberLabel};
 use super::consumer::record::{MemberKey, TargetEpochValue};
 use super::limits::{after, group_settings};
 use super::record::GroupRecord;
@@ -81,7 +81,11 @@ pub(super) trait GroupKind: Clone + Default + Eq + Debug {
     }
 
     /// The partitions whose offsets a member commits.
-    fn read_partitions(_group: &ModernGroup<Self>, _member: &MemberOf<Self>, _image: &ClusterImage) -> ReadPartitions {
+    fn read_partitions(
+        _group: &ModernGroup<Self>,
+        _member: &MemberOf<Self>,
+        _image: &ClusterImage,
+    ) -> ConsumedPartitions {
         Vec::new()
     }
 
@@ -167,7 +171,7 @@ impl<K: GroupKind> ModernGroup<K> {
     }
 
     /// True if every member has the epoch of the group.
-    pub(super) fn is_at_one_epoch(&self) -> bool {
+    pub(super) fn is_epoch_converged(&self) -> bool {
         self.members.values().all(|member| K::epoch_of(&member.progress) == self.epoch)
     }
 
@@ -223,7 +227,7 @@ impl<K: GroupKind> ModernGroup<K> {
     }
 
     /// Replays the assignment of a member, whose own record may come later in the journal.
-    pub(super) fn put_progress(&mut self, member_id: &MemberId, progress: Option<K::Progress>) {
+    pub(super) fn put_assignment(&mut self, member_id: &MemberId, progress: Option<K::Progress>) {
         if progress.is_some() || self.members.contains_key(member_id) {
             let member = self.members.entry(member_id.clone()).or_insert_with(K::new_member);
             member.progress = progress.map_or_else(|| K::new_member().progress, Arc::new);

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::group::pace::OffsetPace;
+use crate::group::pace::OffsetRate;
 use crate::group::record::{GroupRecord, OffsetKey, OffsetValue};
 use ottla_base::ids::{LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId, TopicName, WallMillis};
 
@@ -66,12 +66,12 @@ struct PartitionOffsets {
     pending: BTreeMap<ProducerId, Committed>,
     /// Derived from the commits in the journal, and never used in a decision. Boxed, because a map node reserves space
     /// for eleven partitions, however few a topic has.
-    pace: Option<Box<OffsetPace>>,
+    pace: Option<Box<OffsetRate>>,
 }
 
 impl PartitionOffsets {
     fn commit(&mut self, next: Committed) {
-        let first = || Box::new(OffsetPace::new(next.commit_ms, next.offset));
+        let first = || Box::new(OffsetRate::new(next.commit_ms, next.offset));
         self.pace.get_or_insert_with(first).note(next.commit_ms, next.offset);
         self.committed = Some(next);
     }
@@ -94,7 +94,7 @@ pub struct Offsets {
 }
 
 /// The memory used by an offset, excluding its metadata. The nodes of a map are at least half full.
-pub const OFFSET_BYTES: usize = 2 * size_of::<PartitionOffsets>() + size_of::<OffsetPace>() + 32;
+pub const OFFSET_BYTES: usize = 2 * size_of::<PartitionOffsets>() + size_of::<OffsetRate>() + 32;
 /// The first node of a map reserves space for eleven entries.
 const NODE_ENTRIES: usize = 12;
 
@@ -121,7 +121,7 @@ impl Offsets {
     }
 
     /// Applies a change to the offsets of one key, and updates the memory accounting.
-    fn counting(&mut self, key: &OffsetKey, change: impl FnOnce(&mut Offsets)) {
+    fn with_accounting(&mut self, key: &OffsetKey, change: impl FnOnce(&mut Offsets)) {
         self.bytes -= self.bytes_at(key);
         change(self);
         self.bytes += self.bytes_at(key);
@@ -136,13 +136,13 @@ impl Offsets {
         value: Option<OffsetValue>,
         transaction: Option<ProducerId>,
     ) {
-        let Some(value) = value else { return self.counting(&key, |offsets| offsets.remove(&key)) };
+        let Some(value) = value else { return self.with_accounting(&key, |offsets| offsets.remove(&key)) };
         let OffsetValue { offset, leader_epoch, metadata, commit_ms, expire_ms, topic_id } = value;
         let next = Committed { offset, leader_epoch, metadata, commit_ms, expire_ms, topic_id, record_offset };
         if let Some(producer) = transaction {
             self.transactions.entry(producer).or_default().insert(key.clone());
         }
-        self.counting(&key, |all| {
+        self.with_accounting(&key, |all| {
             let partitions = all.groups.entry(key.group.clone()).or_default().entry(key.topic.clone()).or_default();
             let offsets = partitions.entry(key.partition).or_default();
             match transaction {
@@ -158,7 +158,7 @@ impl Offsets {
         let mut emptied = Vec::new();
         for key in self.transactions.remove(&producer).unwrap_or_default() {
             let had_offsets = self.has_group(&key.group);
-            self.counting(&key, |offsets| offsets.end_pending(&key, producer, committed));
+            self.with_accounting(&key, |offsets| offsets.end_pending(&key, producer, committed));
             if had_offsets && !self.has_group(&key.group) {
                 emptied.push(key.group);
             }
@@ -212,7 +212,7 @@ impl Offsets {
     }
 
     /// How the committed offset of a partition has moved in recent commits.
-    pub fn pace(&self, group: &str, topic: &str, partition: PartitionIndex) -> Option<OffsetPace> {
+    pub fn pace(&self, group: &str, topic: &str, partition: PartitionIndex) -> Option<OffsetRate> {
         self.partition(group, topic, partition)?.pace.as_deref().copied()
     }
 
@@ -222,11 +222,11 @@ impl Offsets {
     }
 
     /// The committed offsets of a group in one topic, with the rates at which they advance.
-    pub fn paced<'a>(
+    pub fn with_rates<'a>(
         &'a self,
         group: &str,
         topic: &str,
-    ) -> impl Iterator<Item = (PartitionIndex, &'a Committed, Option<OffsetPace>)> + use<'a> {
+    ) -> impl Iterator<Item = (PartitionIndex, &'a Committed, Option<OffsetRate>)> + use<'a> {
         let partitions = self.groups.get(group).and_then(|topics| topics.get(topic)).into_iter().flatten();
         partitions.filter_map(|(index, it)| Some((*index, it.committed.as_ref()?, it.pace.as_deref().copied())))
     }

@@ -10,27 +10,27 @@ const STEP_MS: i64 = 30_000;
 const SPAN_MS_MIN: i64 = 2_000;
 /// An offset is considered idle after this time without a sample, or after twice the usual time between samples if that
 /// is longer.
-const SILENCE_MS_MIN: i64 = 15_000;
+const IDLE_TIMEOUT_MS_MIN: i64 = 15_000;
 
 /// The progress of an offset over about the last minute.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct OffsetPace {
+pub struct OffsetRate {
     older: (WallMillis, Offset),
     newer: (WallMillis, Offset),
     latest: (WallMillis, Offset),
     /// The time between the last two samples.
     gap_ms: i64,
     /// When the offset last changed.
-    pub(super) moved_ms: WallMillis,
+    pub(super) advanced_ms: WallMillis,
 }
 
-impl OffsetPace {
+impl OffsetRate {
     /// The longest measured gap between two samples. Longer gaps are clamped to this value.
     pub const WINDOW_MS: i64 = 2 * STEP_MS;
 
-    pub fn new(at_ms: WallMillis, offset: Offset) -> OffsetPace {
+    pub fn new(at_ms: WallMillis, offset: Offset) -> OffsetRate {
         let sample = (at_ms, offset);
-        OffsetPace { older: sample, newer: sample, latest: sample, gap_ms: 0, moved_ms: at_ms }
+        OffsetRate { older: sample, newer: sample, latest: sample, gap_ms: 0, advanced_ms: at_ms }
     }
 
     /// The time of the last sample.
@@ -42,7 +42,7 @@ impl OffsetPace {
     pub fn note(&mut self, at_ms: WallMillis, offset: Offset) {
         let (before_ms, before) = self.latest;
         if offset < before || at_ms < before_ms {
-            *self = OffsetPace::new(at_ms, offset);
+            *self = OffsetRate::new(at_ms, offset);
             return;
         }
         self.gap_ms = at_ms.saturating_sub(before_ms).min(Self::WINDOW_MS);
@@ -55,13 +55,13 @@ impl OffsetPace {
             self.newer = self.latest;
         }
         if offset != before {
-            self.moved_ms = at_ms;
+            self.advanced_ms = at_ms;
         }
     }
 
     /// The rate in offsets per second; `None` while the samples are too close together.
     pub fn per_second(&self, now: WallMillis) -> Option<f64> {
-        if now.saturating_sub(self.latest.0) > SILENCE_MS_MIN.max(2 * self.gap_ms) {
+        if now.saturating_sub(self.latest.0) > IDLE_TIMEOUT_MS_MIN.max(2 * self.gap_ms) {
             return Some(0.0);
         }
         let span_ms = self.latest.0.saturating_sub(self.older.0);
@@ -75,7 +75,7 @@ mod tests {
 
     /// The pace at a second, after samples of (second, offset).
     fn pace(samples: &[(i64, Offset)], now: i64) -> Option<f64> {
-        let mut pace = OffsetPace::new(samples[0].0 * 1000, samples[0].1);
+        let mut pace = OffsetRate::new(samples[0].0 * 1000, samples[0].1);
         samples[1..].iter().for_each(|(at, offset)| pace.note(at * 1000, *offset));
         pace.per_second(now * 1000)
     }

@@ -218,7 +218,7 @@ pub struct JoinedMember {
 
 /// The response to a rejected JoinGroup.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct JoinRefused {
+pub struct JoinRejected {
     pub code: ErrorCode,
     /// With `MemberIdRequired`, the id that the client must rejoin with.
     pub member_id: MemberId,

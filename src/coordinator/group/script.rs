@@ -28,7 +28,7 @@ use crate::script_lines::{ScriptLine, duration};
 use crate::shard::OpenTransaction;
 use crate::stage::{Scripted, Stage, scripts};
 use ottla_base::ids::{KafkaUuid, ProducerIdentity};
-use ottla_base::verified::Verified;
+use ottla_base::verified::TxnVerificationState;
 
 scripts! { GroupShard:
     first_generation initial_delay rejoining missing_members member_ids static_members static_restart protocols
@@ -246,7 +246,7 @@ fn commit(words: &ScriptLine<'_>) -> CommitOffsets {
         knows_group_id_not_found: words.version() >= 9,
         transaction: words.named("txn").map(|producer| OpenTransaction {
             producer: ProducerIdentity { id: producer.parse().expect("a producer id"), epoch: 0 },
-            verified: Verified::Unchecked,
+            verified: TxnVerificationState::Unchecked,
         }),
         topics: words.plain[1..].iter().map(topic).collect(),
     }
@@ -354,7 +354,7 @@ fn show_response(response: &GroupResponse) -> String {
         GroupResponse::MemberStillConnected(()) => "noted".to_owned(),
         GroupResponse::DeleteGroup(()) => "deleted".to_owned(),
         GroupResponse::DeleteOffsets(topics) => format!("offsets deleted{}", show_outcomes(topics)),
-        GroupResponse::ConsumerGroupHeartbeat(Ok(alive)) => consumer::script::show_alive(alive),
+        GroupResponse::ConsumerGroupHeartbeat(Ok(alive)) => consumer::script::show_heartbeat(alive),
         GroupResponse::ConsumerGroupHeartbeat(Err(refused)) => format!("beat {}", refused.code),
         GroupResponse::DescribeConsumerGroup(Ok(group)) => consumer::script::show_described(group),
         GroupResponse::DescribeConsumerGroup(Err(refused)) => format!("describe-consumer {}", refused.code),
@@ -363,7 +363,7 @@ fn show_response(response: &GroupResponse) -> String {
     }
 }
 
-fn show_rebalances(group: &GroupStanding) -> String {
+fn show_rebalances(group: &GroupStatusSnapshot) -> String {
     let mut text = format!("rebalances since {}ms", group.counted_since_ms);
     for entry in &group.rebalances {
         let headline = entry.headline();

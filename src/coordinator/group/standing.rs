@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::history::GroupRebalance;
-use super::pace::OffsetPace;
+use super::pace::OffsetRate;
 use super::requests::{GroupId, ListedGroup, SharedPartition};
 use ottla_base::ids::{Offset, TopicIdPartition, TopicName, WallMillis};
 
@@ -20,12 +20,12 @@ pub enum ReadGroupStandings {
 
 /// The status of one group.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct GroupStanding {
+pub struct GroupStatusSnapshot {
     pub listed: ListedGroup,
     pub members: usize,
     pub subscribed: BTreeSet<TopicName>,
     /// The offsets in existing topics, ordered by topic and partition.
-    pub offsets: Vec<PacedOffset>,
+    pub offsets: Vec<OffsetWithRate>,
     /// The partitions that a share group reads.
     pub shared: Vec<SharedPartition>,
     /// When its last rebalances began, oldest first.
@@ -38,9 +38,9 @@ pub struct GroupStanding {
 
 /// The next offset that a group will read in a partition, and the rate at which it advances.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct PacedOffset {
+pub struct OffsetWithRate {
     pub topic: TopicName,
     pub id: TopicIdPartition,
     pub offset: Offset,
-    pub pace: Option<OffsetPace>,
+    pub pace: Option<OffsetRate>,
 }

@@ -74,9 +74,9 @@ impl ClassicUpdate {
     /// Stores the leader's assignment, and responds to the members that are waiting for it. Members that the leader
     /// omitted receive an empty assignment.
     fn assign(&mut self, mut assignments: BTreeMap<MemberId, Bytes>) {
-        if let Some((moved, has_other_partitions)) = self.group.moves(&assignments) {
+        if let Some((moved, partition_count_changed)) = self.group.moves(&assignments) {
             self.notes.moved = Some(moved);
-            self.notes.has_other_partitions = has_other_partitions;
+            self.notes.partition_count_changed = partition_count_changed;
         }
         let member_ids: Vec<MemberId> = self.group.members.ids().cloned().collect();
         for member_id in &member_ids {

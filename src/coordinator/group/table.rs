@@ -3,14 +3,14 @@
 use super::consumer::messages::*;
 use super::requests::*;
 use super::share::messages::*;
-use super::standing::{GroupStanding, ReadGroupStandings};
+use super::standing::{GroupStatusSnapshot, ReadGroupStandings};
 use super::streams::messages::*;
 use crate::requests::typed_requests;
 use ottla_base::error::ApiError;
 
 typed_requests! {
     GroupRequest, GroupResponse;
-    JoinGroup -> Result<Joined, JoinRefused>;
+    JoinGroup -> Result<Joined, JoinRejected>;
     SyncGroup -> Synced;
     GroupHeartbeat -> ();
     LeaveGroup -> Vec<Left>;
@@ -21,17 +21,17 @@ typed_requests! {
     DeleteGroup -> ();
     DeleteOffsets -> Vec<TopicOutcome>;
     SummarizeGroups -> Vec<GroupSummary>;
-    ReadGroupStandings -> Vec<GroupStanding>;
+    ReadGroupStandings -> Vec<GroupStatusSnapshot>;
     MemberStillConnected -> ();
     DeleteTopicOffsets -> TopicOffsetsDeleted;
-    ConsumerGroupHeartbeat -> Result<MemberAlive, ApiError>;
+    ConsumerGroupHeartbeat -> Result<ConsumerHeartbeatReply, ApiError>;
     DescribeConsumerGroup -> Result<ConsumerGroupDescription, ApiError>;
-    ShareGroupHeartbeat -> Result<ShareMemberAlive, ApiError>;
+    ShareGroupHeartbeat -> Result<ShareHeartbeatReply, ApiError>;
     DescribeShareGroup -> Result<ShareGroupDescription, ApiError>;
     ListSharedPartitions -> Vec<SharedPartition>;
     SharedPartitionsChanged -> ();
     SetShareOffsets -> Result<ShareInitialization, ApiError>;
     BeginShareDeletion -> Result<ShareDeletion, ApiError>;
-    StreamsGroupHeartbeat -> Result<StreamsMemberAlive, ApiError>;
+    StreamsGroupHeartbeat -> Result<StreamsHeartbeatReply, ApiError>;
     DescribeStreamsGroup -> Result<StreamsGroupDescription, ApiError>;
 }

@@ -75,18 +75,18 @@ impl Group {
     }
 
     /// True if no rebalance is in progress.
-    pub(super) fn is_settled(&self) -> bool {
+    pub(super) fn is_stable(&self) -> bool {
         match self {
             // The state of a share group does not reflect rebalances.
-            Group::Share(group) => group.is_at_one_epoch(),
+            Group::Share(group) => group.is_epoch_converged(),
             _ => matches!(self.state(), GroupState::Stable | GroupState::Empty | GroupState::NotReady),
         }
     }
 
     /// True if the group has no members, and none that is about to join.
-    pub(super) fn is_deserted(&self) -> bool {
+    pub(super) fn is_vacant(&self) -> bool {
         match self {
-            Group::Classic(group) => group.is_deserted(),
+            Group::Classic(group) => group.is_vacant(),
             Group::Consumer(group) => group.members.is_empty(),
             Group::Share(group) => group.members.is_empty(),
             Group::Streams(group) => group.members.is_empty(),

@@ -11,12 +11,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::causes::{RebalanceCause, RebalanceNotes, RebalanceTrigger};
+use super::causes::{RebalanceCause, RebalanceDetails, RebalanceTrigger};
 use super::classic::{ClassicGroup, ClassicPhase, InitialDelay, next_generation};
 use super::limits::{GroupLimits, after};
 use super::members::ClassicMember;
 use super::record::GroupRecord;
-use super::requests::{GroupId, GroupState, GroupTimer, JoinRefused, Joined, MemberId};
+use super::requests::{GroupId, GroupState, GroupTimer, JoinRejected, Joined, MemberId};
 use super::table::GroupResponse;
 use crate::shard::{RequestId, TimerChange};
 use ottla_base::error::ErrorCode;
@@ -33,14 +33,14 @@ pub(super) struct ClassicUpdate {
     pub(super) records: Vec<GroupRecord>,
     pub(super) responses: Vec<(RequestId, Result<GroupResponse, ErrorCode>)>,
     pub(super) timers: Vec<TimerChange<GroupTimer>>,
-    pub(super) notes: RebalanceNotes,
+    pub(super) notes: RebalanceDetails,
 }
 
 impl ClassicUpdate {
     /// Begins an update of the group called `id`, whose state is `group`.
     pub(super) fn new(id: GroupId, now: WallMillis, limits: GroupLimits, group: ClassicGroup) -> ClassicUpdate {
         let was = group.state();
-        let notes = RebalanceNotes::default();
+        let notes = RebalanceDetails::default();
         let records = Vec::new();
         let responses = Vec::new();
         let timers = Vec::new();
@@ -73,7 +73,7 @@ impl ClassicUpdate {
         if self.group.phase == ClassicPhase::Empty {
             let delay_ms = self.limits.initial_rebalance_delay_ms;
             let remaining_ms = (self.group.rebalance_timeout_ms() - delay_ms).max(0);
-            let delay = InitialDelay { delay_ms, remaining_ms, was_joined: false };
+            let delay = InitialDelay { delay_ms, remaining_ms, has_new_member: false };
             self.enter(ClassicPhase::PreparingRebalance(Some(delay)));
             self.set_join_timer(delay_ms);
             return;
@@ -96,10 +96,10 @@ impl ClassicUpdate {
     /// The timer of the join phase fired.
     pub(super) fn expire_join(&mut self) {
         match self.group.phase {
-            ClassicPhase::PreparingRebalance(Some(delay)) if delay.was_joined && delay.remaining_ms > 0 => {
+            ClassicPhase::PreparingRebalance(Some(delay)) if delay.has_new_member && delay.remaining_ms > 0 => {
                 let delay_ms = self.limits.initial_rebalance_delay_ms.min(delay.remaining_ms);
                 let remaining_ms = (delay.remaining_ms - delay.delay_ms).max(0);
-                let delay = InitialDelay { delay_ms, remaining_ms, was_joined: false };
+                let delay = InitialDelay { delay_ms, remaining_ms, has_new_member: false };
                 self.group.phase = ClassicPhase::PreparingRebalance(Some(delay));
                 self.set_join_timer(delay_ms);
             }
@@ -208,7 +208,7 @@ impl ClassicUpdate {
             group.leader = group.members.ids().next().cloned();
         }
         if let Some(parked) = member.joining {
-            self.refuse_join(parked, ErrorCode::UnknownMemberId, "");
+            self.reject_join(parked, ErrorCode::UnknownMemberId, "");
         }
         if let Some(parked) = member.syncing {
             self.responses.push((parked, Err(ErrorCode::UnknownMemberId)));
@@ -238,8 +238,8 @@ impl ClassicUpdate {
     }
 
     /// Responds to a join with an error.
-    pub(super) fn refuse_join(&mut self, id: RequestId, code: ErrorCode, member_id: &str) {
-        let refused = JoinRefused { code, member_id: Arc::from(member_id) };
+    pub(super) fn reject_join(&mut self, id: RequestId, code: ErrorCode, member_id: &str) {
+        let refused = JoinRejected { code, member_id: Arc::from(member_id) };
         self.responses.push((id, Ok(GroupResponse::JoinGroup(Err(refused)))));
     }
 

@@ -55,7 +55,7 @@ impl ClassReader<'_, '_> {
         }
         let first = self.character()?;
         let last = if !self.0.starts_with("-]") && take(self.0, "-") { self.character()? } else { first };
-        if first <= last { Ok(spelled(first, last)) } else { Err(BAD_CLASS) }
+        if first <= last { Ok(format_range(first, last)) } else { Err(BAD_CLASS) }
     }
 
     fn character(&mut self) -> Result<u32, PatternRefusal> {
@@ -142,7 +142,7 @@ fn lists(names: &str, name: &str) -> bool {
 
 /// Formats the characters from `first` to `last`, excluding surrogates. The result is an atom if there is at most one
 /// character, and otherwise a range for use inside a class.
-pub(super) fn spelled(first: u32, last: u32) -> String {
+pub(super) fn format_range(first: u32, last: u32) -> String {
     let first = char::from_u32(first).unwrap_or('\u{e000}');
     let last = char::from_u32(last).unwrap_or('\u{d7ff}');
     let one = |character: char| format!(r"\x{{{:x}}}", u32::from(character));

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::classes::{ClassReader, next, spelled, take};
+use super::classes::{ClassReader, format_range, next, take};
 use super::{Alphabet, PatternRefusal, TOO_LARGE};
 
 const MISSING_PARENTHESIS: PatternRefusal = "missing closing )";
@@ -18,7 +18,7 @@ const UNICODE_CLASSES_MAX: usize = 1000;
 
 /// The expression in the syntax of the regex crate.
 pub(super) fn translate(text: &str, alphabet: Alphabet) -> Result<String, PatternRefusal> {
-    let mut translation = Translation {
+    let mut translation = PatternTranslator {
         rest: text,
         alphabet,
         out: String::new(),
@@ -51,11 +51,11 @@ pub(super) fn translate(text: &str, alphabet: Alphabet) -> Result<String, Patter
 #[derive(Clone, Copy, Default)]
 struct PatternFlags {
     ignores_case: bool,
-    has_lines: bool,
-    dot_takes_line_feed: bool,
+    is_multiline: bool,
+    dot_matches_newline: bool,
 }
 
-struct Translation<'a> {
+struct PatternTranslator<'a> {
     rest: &'a str,
     alphabet: Alphabet,
     out: String,
@@ -68,7 +68,7 @@ struct Translation<'a> {
     has_operand: bool,
 }
 
-impl Translation<'_> {
+impl PatternTranslator<'_> {
     /// Consumes the next item, which is not a repetition.
     fn item(&mut self) -> Result<(), PatternRefusal> {
         match next(&mut self.rest).unwrap_or_default() {
@@ -83,9 +83,9 @@ impl Translation<'_> {
                 self.out.push('|');
                 self.has_operand = false;
             }
-            '^' => self.operand(if self.flags.has_lines { "(?m:^)" } else { r"\A" }),
-            '$' => self.operand(if self.flags.has_lines { "(?m:$)" } else { r"\z" }),
-            '.' => self.class(if self.flags.dot_takes_line_feed { r"[\x00-\x{10ffff}]" } else { r"[^\n]" }, false),
+            '^' => self.operand(if self.flags.is_multiline { "(?m:^)" } else { r"\A" }),
+            '$' => self.operand(if self.flags.is_multiline { "(?m:$)" } else { r"\z" }),
+            '.' => self.class(if self.flags.dot_matches_newline { r"[\x00-\x{10ffff}]" } else { r"[^\n]" }, false),
             '[' => {
                 let class = ClassReader(&mut self.rest).bracketed()?;
                 self.class(&class, self.flags.ignores_case);
@@ -141,8 +141,8 @@ impl Translation<'_> {
         for (letter, value) in set.chars().map(|letter| (letter, true)).chain(cleared.chars().map(|one| (one, false))) {
             match letter {
                 'i' => self.flags.ignores_case = value,
-                'm' => self.flags.has_lines = value,
-                's' => self.flags.dot_takes_line_feed = value,
+                'm' => self.flags.is_multiline = value,
+                's' => self.flags.dot_matches_newline = value,
                 // Greediness affects how a name matches, but not whether it matches.
                 'U' => {}
                 _ => return Err(BAD_FLAGS),
@@ -159,7 +159,7 @@ impl Translation<'_> {
     }
 
     fn literal(&mut self, code: u32) {
-        let literal = spelled(code, code);
+        let literal = format_range(code, code);
         self.operand(&if self.flags.ignores_case { format!("(?i:{literal})") } else { literal });
     }
 

@@ -161,7 +161,7 @@ impl ShareStateShard {
     }
 
     /// The offset of the oldest snapshot that is still needed.
-    fn first_needed(&self) -> Offset {
+    fn oldest_needed_offset(&self) -> Offset {
         self.states.values().map(|state| state.snapshot_at).min().unwrap_or(self.end)
     }
 
@@ -170,7 +170,7 @@ impl ShareStateShard {
     fn sweep(&self, context: &DecisionContext<'_>) -> ShareStateDecision {
         let interval_ms = i64::from(context.config.broker().share_coordinator_cold_partition_snapshot_interval_ms);
         let next = |in_ms: i64| vec![TimerChange::Set(ShareStateTimer::Sweep, context.now.saturating_add(in_ms))];
-        let spread = usize::try_from(self.end - self.first_needed()).unwrap_or(usize::MAX);
+        let spread = usize::try_from(self.end - self.oldest_needed_offset()).unwrap_or(usize::MAX);
         if spread <= self.states.len().saturating_mul(2) {
             return Decision { timers: next(interval_ms), ..Decision::nothing() };
         }
@@ -234,7 +234,7 @@ impl Shard for ShareStateShard {
             ShareStateRequest::DeleteShareState(request) => self.delete(request.key),
             ShareStateRequest::DeleteTopicShareState(request) => self.delete_topics(&request),
             ShareStateRequest::FirstNeededOffset(_) => {
-                Ok((Vec::new(), ShareStateResponse::FirstNeededOffset(self.first_needed())))
+                Ok((Vec::new(), ShareStateResponse::FirstNeededOffset(self.oldest_needed_offset())))
             }
         };
         match outcome {

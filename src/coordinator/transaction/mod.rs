@@ -48,7 +48,7 @@ const WAITING_PARTITIONS_MAX: usize = 1000;
 /// The transactional ids that belong to one partition of `__transaction_state`.
 #[derive(Default)]
 pub struct TransactionShard {
-    ids: BTreeMap<TransactionalId, IdEntry>,
+    ids: BTreeMap<TransactionalId, TransactionalIdEntry>,
     /// Prepared transactions that were not handed out yet.
     unsent: BTreeSet<TransactionalId>,
     /// The [`NextPrepared`] request that is waiting.
@@ -58,13 +58,13 @@ pub struct TransactionShard {
 }
 
 /// The memory used by a transactional id, including its map entry and its timer but excluding its name.
-pub const TRANSACTIONAL_ID_BYTES: usize = 2 * size_of::<IdEntry>() + 128;
+pub const TRANSACTIONAL_ID_BYTES: usize = 2 * size_of::<TransactionalIdEntry>() + 128;
 
 /// A transactional id of the shard.
-struct IdEntry {
+struct TransactionalIdEntry {
     value: TransactionValue,
     /// The epoch before the bump by the latest request or abort. Its producer may not have received the new epoch.
-    raised_epoch: Option<i16>,
+    pre_bump_epoch: Option<i16>,
     /// Requests that wait until the transaction is complete.
     waiting: Vec<(RequestId, AddPartitions)>,
 }
@@ -103,7 +103,7 @@ impl TransactionShard {
             Decision { records, next: Some(vec![soft]), ..Decision::answer(id, response) }
         };
         let needs_id = || Decision::answer(id, TransactionResponse::InitTransactionalId(None));
-        let Some(entry @ IdEntry { value, .. }) = self.ids.get(&request.id) else {
+        let Some(entry @ TransactionalIdEntry { value, .. }) = self.ids.get(&request.id) else {
             let Some(new) = request.new_producer_id else { return needs_id() };
             return response(TransactionValue::first(new, timeout_ms, now, version), None);
         };
@@ -116,11 +116,11 @@ impl TransactionShard {
         if value.state == TransactionState::Ongoing {
             // The producer will retry, and then find the transaction aborted.
             let mut aborted = self.end(&request.id, value.fenced(now, version), context);
-            aborted.next.get_or_insert_default().push(raised_by_abort(&request.id, value, version));
+            aborted.next.get_or_insert_default().push(bumped_by_abort(&request.id, value, version));
             return with_response(aborted, id, Err(ErrorCode::ConcurrentTransactions));
         }
         let held_epoch = request.held.map(|held| held.epoch);
-        let is_behind = held_epoch.is_some_and(|epoch| entry.has_raised(epoch));
+        let is_behind = held_epoch.is_some_and(|epoch| entry.has_bumped(epoch));
         // Partitions may have seen higher epochs of a restored producer than its coordinator has.
         let is_restored = is_restored_producer(context.image, value.producer_id);
         // An abort may have bumped the last usable epoch to one that no producer can use.
@@ -170,7 +170,7 @@ impl TransactionShard {
     }
 
     /// Looks up the entry of a transactional id. An empty id is invalid.
-    fn entry(&self, id: &TransactionalId) -> Result<&IdEntry, ErrorCode> {
+    fn entry(&self, id: &TransactionalId) -> Result<&TransactionalIdEntry, ErrorCode> {
         let unknown = if id.is_empty() { ErrorCode::InvalidRequest } else { ErrorCode::InvalidProducerIdMapping };
         self.ids.get(id).ok_or(unknown)
     }
@@ -223,13 +223,13 @@ impl TransactionShard {
             return Decision { records: vec![record(prepared), record(complete)], ..Decision::nothing() };
         }
         let mut decision = Decision::nothing();
-        self.hand_out(&mut decision, vec![PreparedTransaction::new(id, &prepared)]);
+        self.dispatch_prepared(&mut decision, vec![PreparedTransaction::new(id, &prepared)]);
         decision.records.push(record(prepared));
         decision
     }
 
     /// Responds to the request that is waiting for prepared transactions, if there is one.
-    fn hand_out(&self, decision: &mut Decision<TransactionShard>, prepared: Vec<PreparedTransaction>) {
+    fn dispatch_prepared(&self, decision: &mut Decision<TransactionShard>, prepared: Vec<PreparedTransaction>) {
         let Some(waiting) = self.waiting_request.filter(|_| !prepared.is_empty()) else { return };
         let ids = prepared.iter().map(|transaction| transaction.id.clone()).collect();
         let soft = [SoftTransactionChange::Asking(None), SoftTransactionChange::HandedOut(ids)];
@@ -238,7 +238,7 @@ impl TransactionShard {
     }
 
     fn next_prepared(&self, request: &NextPrepared, id: RequestId) -> Decision<TransactionShard> {
-        let is_wanted = |(id, entry): &(&TransactionalId, &IdEntry)| {
+        let is_wanted = |(id, entry): &(&TransactionalId, &TransactionalIdEntry)| {
             entry.value.state.is_prepared() && (request.again || self.unsent.contains(*id))
         };
         let wanted = self.ids.iter().filter(is_wanted);
@@ -264,7 +264,9 @@ impl TransactionShard {
         let now = context.now;
         let version = context.image.features.transaction_version();
         let done = TransactionResponse::CompleteTransaction(());
-        let is_it = |entry: &&IdEntry| entry.value.state.is_prepared() && entry.value.producer() == request.producer;
+        let is_it = |entry: &&TransactionalIdEntry| {
+            entry.value.state.is_prepared() && entry.value.producer() == request.producer
+        };
         let Some(entry) = self.ids.get(&request.id).filter(is_it) else { return Decision::answer(id, done) };
         let mut decision = Decision::answer(id, done);
         let mut value = entry.value.completed(now, version);
@@ -289,7 +291,7 @@ impl TransactionShard {
     }
 
     /// Rejects the waiting requests when their timeout expires.
-    fn stop_waiting(&self, id: &TransactionalId) -> Decision<TransactionShard> {
+    fn expire_waiting(&self, id: &TransactionalId) -> Decision<TransactionShard> {
         let waiting = self.ids.get(id).into_iter().flat_map(|entry| &entry.waiting);
         let responses = waiting.map(|(waiting, _)| (*waiting, Err(ErrorCode::ConcurrentTransactions))).collect();
         let next = Some(vec![SoftTransactionChange::NobodyWaits(id.clone())]);
@@ -324,11 +326,11 @@ impl TransactionShard {
     }
 }
 
-impl IdEntry {
+impl TransactionalIdEntry {
     /// True if the current epoch is the result of bumping `epoch` for the producer that held it.
-    fn has_raised(&self, epoch: i16) -> bool {
+    fn has_bumped(&self, epoch: i16) -> bool {
         let now = self.value.producer_epoch;
-        self.raised_epoch == Some(epoch) && (now == epoch.saturating_add(1) || (now == 0 && epoch >= EPOCH_MAX))
+        self.pre_bump_epoch == Some(epoch) && (now == epoch.saturating_add(1) || (now == 0 && epoch >= EPOCH_MAX))
     }
 
     fn may_wait(&self, request: &AddPartitions) -> bool {
@@ -351,7 +353,7 @@ impl PreparedTransaction {
 
 /// The soft state to record when the coordinator aborts the transaction `open`. From `transaction.version` 2 on, its
 /// producer may request the next epoch with the epoch that it holds, until another producer has started.
-fn raised_by_abort(id: &TransactionalId, open: &TransactionValue, version: i16) -> SoftTransactionChange {
+fn bumped_by_abort(id: &TransactionalId, open: &TransactionValue, version: i16) -> SoftTransactionChange {
     let raised = (version >= EPOCH_PER_TRANSACTION).then_some(open.producer_epoch);
     SoftTransactionChange::RaisedEpoch(id.clone(), raised)
 }
@@ -409,8 +411,8 @@ impl Shard for TransactionShard {
     fn expire(&self, context: &DecisionContext<'_>, timer: &TransactionTimer) -> Decision<TransactionShard> {
         match timer {
             TransactionTimer::Timeouts => self.abort_timed_out(context),
-            TransactionTimer::Expiry => self.forget_unused(context),
-            TransactionTimer::Waiting(id) => self.stop_waiting(id),
+            TransactionTimer::Expiry => self.remove_unused(context),
+            TransactionTimer::Waiting(id) => self.expire_waiting(id),
         }
     }
 
@@ -430,7 +432,7 @@ impl Shard for TransactionShard {
             Some(entry) => entry.value = value,
             None => {
                 self.name_bytes += id.len();
-                self.ids.insert(id, IdEntry { value, raised_epoch: None, waiting: Vec::new() });
+                self.ids.insert(id, TransactionalIdEntry { value, pre_bump_epoch: None, waiting: Vec::new() });
             }
         }
     }
@@ -441,7 +443,7 @@ impl Shard for TransactionShard {
                 SoftTransactionChange::Asking(request) => self.waiting_request = request,
                 SoftTransactionChange::HandedOut(ids) => ids.iter().for_each(|id| _ = self.unsent.remove(id)),
                 SoftTransactionChange::RaisedEpoch(id, epoch) => {
-                    self.ids.entry(id).and_modify(|entry| entry.raised_epoch = epoch);
+                    self.ids.entry(id).and_modify(|entry| entry.pre_bump_epoch = epoch);
                 }
                 SoftTransactionChange::Waits(request, add) => {
                     self.ids.entry(add.id.clone()).and_modify(|entry| entry.waiting.push((request, add)));
@@ -454,7 +456,7 @@ impl Shard for TransactionShard {
     }
 
     fn loaded(&self, context: &DecisionContext<'_>) -> Vec<TimerChange<TransactionTimer>> {
-        vec![self.next_timeouts(context), self.next_expiry(context)]
+        vec![self.next_timeout_sweep(context), self.next_expiry(context)]
     }
 
     fn encode(record: &TransactionRecord) -> (Bytes, Option<Bytes>) {

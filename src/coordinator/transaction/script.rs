@@ -21,7 +21,7 @@ scripts! { TransactionShard: epochs old_clients fencing recovery retries used_up
 
 impl Scripted for TransactionShard {
     const FOLDER: &'static str = "transaction";
-    const IS_READ_BACK_WHOLE: bool = false;
+    const IS_ROUND_TRIP_LOSSLESS: bool = false;
 
     fn set_up(stage: &mut Stage<TransactionShard>) {
         set_version(stage, 2);

@@ -5,7 +5,7 @@
 //! immediately.
 
 use super::record::{TransactionRecord, TransactionState, TransactionTopic, TransactionValue};
-use super::{PreparedTransaction, TransactionShard, TransactionTimer, raised_by_abort};
+use super::{PreparedTransaction, TransactionShard, TransactionTimer, bumped_by_abort};
 use crate::shard::{Decision, DecisionContext, TimerChange};
 use ottla_image::restored_producers::is_restored_producer;
 
@@ -40,7 +40,7 @@ fn after(context: &DecisionContext<'_>, timer: TransactionTimer, pause_ms: i32) 
 }
 
 impl TransactionShard {
-    pub(super) fn next_timeouts(&self, context: &DecisionContext<'_>) -> TimerChange<TransactionTimer> {
+    pub(super) fn next_timeout_sweep(&self, context: &DecisionContext<'_>) -> TimerChange<TransactionTimer> {
         let pause_ms = context.config.broker().transaction_abort_timed_out_transaction_cleanup_interval_ms;
         after(context, TransactionTimer::Timeouts, pause_ms)
     }
@@ -71,19 +71,19 @@ impl TransactionShard {
             let aborted = entry.value.fenced(context.now, version);
             prepared.push(PreparedTransaction::new(id, &aborted));
             decision.records.push(TransactionRecord::State(id.clone(), Some(aborted)));
-            decision.next.get_or_insert_default().push(raised_by_abort(id, &entry.value, version));
+            decision.next.get_or_insert_default().push(bumped_by_abort(id, &entry.value, version));
         }
-        self.hand_out(&mut decision, prepared);
+        self.dispatch_prepared(&mut decision, prepared);
         let next = match batch.is_full {
             true => after(context, TransactionTimer::Timeouts, 0),
-            false => self.next_timeouts(context),
+            false => self.next_timeout_sweep(context),
         };
         decision.timers.push(next);
         decision
     }
 
     /// Deletes the transactional ids that have not been used for `transactional.id.expiration.ms`.
-    pub(super) fn forget_unused(&self, context: &DecisionContext<'_>) -> Decision<TransactionShard> {
+    pub(super) fn remove_unused(&self, context: &DecisionContext<'_>) -> Decision<TransactionShard> {
         let expiration_ms = i64::from(context.config.broker().transactional_id_expiration_ms);
         let mut decision = Decision::nothing();
         let mut batch = SweepBatch::default();

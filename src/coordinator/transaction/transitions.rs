@@ -113,7 +113,7 @@ impl TransactionValue {
         self.check_producer(request.producer)?;
         let is_ongoing = self.state == TransactionState::Ongoing;
         let mut topics = self.topics.clone().filter(|_| is_ongoing).unwrap_or_default();
-        if !unite(&mut topics, &request.topics) && is_ongoing {
+        if !merge_partitions(&mut topics, &request.topics) && is_ongoing {
             return Ok(None);
         }
         Ok(Some(TransactionValue {
@@ -137,7 +137,8 @@ impl TransactionValue {
         if raises_epoch && self.state.is_prepared() {
             return Err(ErrorCode::ConcurrentTransactions);
         }
-        let attempt = if raises_epoch { self.attempt(request.producer)? } else { self.unraised(request.producer)? };
+        let attempt =
+            if raises_epoch { self.attempt(request.producer)? } else { self.attempt_without_bump(request.producer)? };
         match (self.state, request.committed, attempt) {
             (PrepareCommit | PrepareAbort, ..) => Err(ErrorCode::ConcurrentTransactions),
             (CompleteCommit, true, EndAttempt::Repeats) | (CompleteAbort, false, EndAttempt::Repeats) => Ok(None),
@@ -154,7 +155,7 @@ impl TransactionValue {
     }
 
     /// The epoch of an old client stays the same, so a retry cannot be distinguished from a new request.
-    fn unraised(&self, producer: ProducerIdentity) -> Result<EndAttempt, ErrorCode> {
+    fn attempt_without_bump(&self, producer: ProducerIdentity) -> Result<EndAttempt, ErrorCode> {
         self.check_producer(producer).map(|()| EndAttempt::Current)
     }
 
@@ -233,7 +234,7 @@ impl TransactionValue {
 }
 
 /// Adds the missing partitions, keeping topics and partitions in ascending order. Returns true if any were added.
-fn unite(topics: &mut Vec<TransactionTopic>, added: &[TransactionTopic]) -> bool {
+fn merge_partitions(topics: &mut Vec<TransactionTopic>, added: &[TransactionTopic]) -> bool {
     let mut has_grown = false;
     for TransactionTopic { topic, partitions } in added {
         let at = match topics.binary_search_by(|known| known.topic.cmp(topic)) {

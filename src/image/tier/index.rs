@@ -20,7 +20,7 @@ use ottla_base::ids::{LeaderEpoch, Offset, TopicIdPartition, WallMillis};
 const SPAN_EPOCHS_MAX: usize = 16;
 
 /// [`IndexSummary::removals`] is at least this after an adoption, which may truncate spans.
-pub const SPANS_CUT: u32 = 1 << 30;
+pub const SPANS_TRUNCATED: u32 = 1 << 30;
 
 /// The runs of one log that are in indexes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -106,7 +106,7 @@ impl IndexedSpan {
         self.bytes += u64::from(run.bytes);
         self.runs += 1;
         self.max_timestamp = self.max_timestamp.max(run.max_timestamp);
-        self.note_epoch(run.epoch, run.from);
+        self.record_epoch(run.epoch, run.from);
     }
 
     /// Merges this span with the one that follows it.
@@ -116,11 +116,11 @@ impl IndexedSpan {
         self.runs += next.runs;
         self.last_index = next.last_index;
         self.max_timestamp = self.max_timestamp.max(next.max_timestamp);
-        next.epochs.iter().for_each(|(epoch, from)| self.note_epoch(*epoch, *from));
+        next.epochs.iter().for_each(|(epoch, from)| self.record_epoch(*epoch, *from));
         self
     }
 
-    fn note_epoch(&mut self, epoch: LeaderEpoch, from: Offset) {
+    fn record_epoch(&mut self, epoch: LeaderEpoch, from: Offset) {
         if self.epochs.last().is_none_or(|(last, _)| *last != epoch) {
             self.epochs.push((epoch, from));
             self.epochs.drain(..self.epochs.len().saturating_sub(SPAN_EPOCHS_MAX));
@@ -157,12 +157,12 @@ impl TierIndexes {
     }
 
     /// True while an index may list runs beyond the end of their span, so that the span's bytes may be too high.
-    pub fn has_cut_spans(&self) -> bool {
-        self.summaries().any(|(_, summary)| summary.removals >= SPANS_CUT)
+    pub fn has_truncated_spans(&self) -> bool {
+        self.summaries().any(|(_, summary)| summary.removals >= SPANS_TRUNCATED)
     }
 
     /// Marks the indexes among `numbers` that may list runs of the topics in `bits`.
-    pub(super) fn note_removal(&mut self, numbers: RangeInclusive<u32>, bits: u64) {
+    pub(super) fn record_removal(&mut self, numbers: RangeInclusive<u32>, bits: u64) {
         let marked: Vec<_> =
             self.summaries.range(numbers).filter(|(_, it)| it.topics & bits != 0).map(|it| *it.0).collect();
         for number in marked {
@@ -198,7 +198,7 @@ impl IndexRecord {
 
     pub(crate) fn decode(fields: &mut FieldReader<'_>) -> Result<IndexRecord, MalformedMetadata> {
         Ok(match fields.u8()? {
-            1 => IndexRecord::Index { number: fields.u32()?, summary: fields.optional(take_summary)? },
+            1 => IndexRecord::Index { number: fields.u32()?, summary: fields.optional(read_summary)? },
             2 => IndexRecord::Span {
                 id: TopicIdPartition { topic: fields.uuid()?, partition: fields.i32()? },
                 start: fields.i64()?,
@@ -225,7 +225,7 @@ fn put_summary(out: &mut FieldWriter, summary: &IndexSummary) {
     out.u32(removals);
 }
 
-fn take_summary(fields: &mut FieldReader<'_>) -> Result<IndexSummary, MalformedMetadata> {
+fn read_summary(fields: &mut FieldReader<'_>) -> Result<IndexSummary, MalformedMetadata> {
     Ok(IndexSummary {
         place: Run::decode(fields)?,
         runs: fields.u32()?,

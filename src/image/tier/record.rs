@@ -90,24 +90,24 @@ impl TierRecord {
                 out.uuid(*id);
             }
             TierRecord::Open { id, start, opened_ms } => {
-                put_log(5, *id, out);
+                put_log_id(5, *id, out);
                 out.i64(*start);
                 out.i64(*opened_ms);
             }
             TierRecord::Append { id, runs } => {
-                put_log(6, *id, out);
+                put_log_id(6, *id, out);
                 out.list(runs.iter(), |out, run| run.encode(out));
             }
             TierRecord::Start { id, offset } => {
-                put_log(7, *id, out);
+                put_log_id(7, *id, out);
                 out.i64(*offset);
             }
             TierRecord::Replace { id, run } => {
-                put_log(8, *id, out);
+                put_log_id(8, *id, out);
                 run.encode(out);
             }
-            TierRecord::Adopt { id } => put_log(9, (RemoteKind::Draft, *id), out),
-            TierRecord::Remove { id } => put_log(10, *id, out),
+            TierRecord::Adopt { id } => put_log_id(9, (RemoteKind::Draft, *id), out),
+            TierRecord::Remove { id } => put_log_id(10, *id, out),
         }
     }
 
@@ -125,18 +125,18 @@ impl TierRecord {
             },
             3 => TierRecord::Pack {
                 id: fields.uuid()?,
-                state: one_of([PackState::Begun, PackState::Committed, PackState::Abandoned], fields)?,
+                state: read_variant([PackState::Begun, PackState::Committed, PackState::Abandoned], fields)?,
                 order: fields.u32()?,
                 topics: fields.u64()?,
                 bytes: fields.u32()?,
             },
             4 => TierRecord::RemovePack { id: fields.uuid()? },
-            5 => TierRecord::Open { id: take_log(fields)?, start: fields.i64()?, opened_ms: fields.i64()? },
-            6 => TierRecord::Append { id: take_log(fields)?, runs: fields.list(RUN_BYTES, Run::decode)? },
-            7 => TierRecord::Start { id: take_log(fields)?, offset: fields.i64()? },
-            8 => TierRecord::Replace { id: take_log(fields)?, run: Run::decode(fields)? },
-            9 => TierRecord::Adopt { id: take_log(fields)?.1 },
-            10 => TierRecord::Remove { id: take_log(fields)? },
+            5 => TierRecord::Open { id: read_log_id(fields)?, start: fields.i64()?, opened_ms: fields.i64()? },
+            6 => TierRecord::Append { id: read_log_id(fields)?, runs: fields.list(RUN_BYTES, Run::decode)? },
+            7 => TierRecord::Start { id: read_log_id(fields)?, offset: fields.i64()? },
+            8 => TierRecord::Replace { id: read_log_id(fields)?, run: Run::decode(fields)? },
+            9 => TierRecord::Adopt { id: read_log_id(fields)?.1 },
+            10 => TierRecord::Remove { id: read_log_id(fields)? },
             _ => {
                 return Err(MalformedMetadata(
                     "a metadata record for tiered storage has an unknown type: it was written by a newer release",
@@ -184,20 +184,20 @@ impl Run {
     }
 }
 
-fn put_log(record: u8, (kind, id): RemoteId, out: &mut FieldWriter) {
+fn put_log_id(record: u8, (kind, id): RemoteId, out: &mut FieldWriter) {
     out.u8(record);
     out.u8(kind as u8);
     out.uuid(id.topic);
     out.i32(id.partition);
 }
 
-fn take_log(fields: &mut FieldReader<'_>) -> Result<RemoteId, MalformedMetadata> {
-    let kind = one_of([RemoteKind::Tiered, RemoteKind::Copy, RemoteKind::Draft], fields)?;
+fn read_log_id(fields: &mut FieldReader<'_>) -> Result<RemoteId, MalformedMetadata> {
+    let kind = read_variant([RemoteKind::Tiered, RemoteKind::Copy, RemoteKind::Draft], fields)?;
     Ok((kind, TopicIdPartition { topic: fields.uuid()?, partition: fields.i32()? }))
 }
 
 /// The value whose index is the next byte.
-fn one_of<T: Copy>(values: [T; 3], fields: &mut FieldReader<'_>) -> Result<T, MalformedMetadata> {
+fn read_variant<T: Copy>(values: [T; 3], fields: &mut FieldReader<'_>) -> Result<T, MalformedMetadata> {
     values
         .get(usize::from(fields.u8()?))
         .copied()

@@ -62,11 +62,11 @@ fn check_host(host: &str, may_be_range: bool) -> Result<(), ApiError> {
     }
     match is_host(host) {
         true => Ok(()),
-        false => Err(invalid(format!("Invalid CIDR notation '{host}': {}", why_no_range(host)))),
+        false => Err(invalid(format!("Invalid CIDR notation '{host}': {}", range_error_message(host)))),
     }
 }
 
-fn why_no_range(host: &str) -> String {
+fn range_error_message(host: &str) -> String {
     let (first, bits) = host.split_once('/').unwrap_or((host, ""));
     match (first.parse::<std::net::Ipv4Addr>(), bits.parse::<u8>()) {
         (Ok(_), Ok(bits @ 33..=99)) => format!("Value [{bits}] not in range [0,32]"),
@@ -112,7 +112,7 @@ impl ControllerRequest for DeleteAcls {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::rules::Rules;
+    use crate::controller::rules::ControllerRules;
     use ottla_image::ClusterImage;
     use ottla_security::acl::NameMatch;
 
@@ -120,7 +120,7 @@ mod tests {
     fn a_membership_of_an_older_release_counts_once_it_is_created_again() {
         let [alice, bob] = ["User:alice", "User:bob"].map(|member| RoleMembership::new("analyst", member).unwrap());
         let older = [alice.acl(), bob.acl()].map(|acl| MetadataRecord::AccessControl { acl, exists: true });
-        let mut round = Round::new(ClusterImage::default().replay(&older), Rules::plain());
+        let mut round = Round::new(ClusterImage::default().replay(&older), ControllerRules::plain());
         let members =
             |round: &Round| ["alice", "bob"].map(|user| round.image().acls.members().has_user("analyst", user));
         assert_eq!(members(&round), [false, false]);
@@ -142,7 +142,7 @@ mod tests {
         assert_eq!([code("*", false), code("host", false), code("10.0.0.0/8", true)], [None; 3]);
         assert_eq!(code("10.0.0.0/8", false), Some(ErrorCode::UnsupportedVersion));
         assert_eq!([code("", true), code("10.0.0.0/99", true)], [Some(ErrorCode::InvalidRequest); 2]);
-        assert_eq!(why_no_range("10.0.0.0/99"), "Value [99] not in range [0,32]");
-        assert_eq!(why_no_range("10.0.0/8"), "Could not parse [10.0.0/8]");
+        assert_eq!(range_error_message("10.0.0.0/99"), "Value [99] not in range [0,32]");
+        assert_eq!(range_error_message("10.0.0/8"), "Could not parse [10.0.0/8]");
     }
 }

@@ -61,7 +61,7 @@ pub fn duplicate(entity: &QuotaEntity) -> ApiError {
 
 /// Returns the maximum value and type name of an integer quota (`QuotaConfig`). The inner `None` means that any number
 /// is allowed.
-fn whole_number(entity: &QuotaEntity, key: &str) -> Option<Option<(f64, &'static str)>> {
+fn integer_limit(entity: &QuotaEntity, key: &str) -> Option<Option<(f64, &'static str)>> {
     match (entity, key) {
         (QuotaEntity::Ip(_), CONNECTION_CREATION_RATE) => Some(Some((f64::from(i32::MAX), "an INT"))),
         (QuotaEntity::Ip(_), _) => None,
@@ -72,7 +72,7 @@ fn whole_number(entity: &QuotaEntity, key: &str) -> Option<Option<(f64, &'static
 }
 
 fn check_value(entity: &QuotaEntity, key: &str, value: f64) -> Result<(), ApiError> {
-    let Some(whole) = whole_number(entity, key) else {
+    let Some(whole) = integer_limit(entity, key) else {
         return Err(invalid_quota(format!("Invalid configuration key {key}")));
     };
     // Kafka accepts NaN here.

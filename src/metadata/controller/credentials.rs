@@ -47,7 +47,7 @@ impl ControllerRequest for ScramAlterations {
             decide(user, record);
         }
         for upsertion in self.upsertions {
-            let record = upserted(&upsertion);
+            let record = upsertion_record(&upsertion);
             decide(upsertion.user, record);
         }
         let accept = |(user, record): (String, Result<MetadataRecord, ApiError>)| {
@@ -74,7 +74,7 @@ fn deletion(round: &Round, user: &str, mechanism: i8) -> Result<MetadataRecord, 
     Ok(MetadataRecord::ScramCredential { user: user.to_owned(), mechanism, credential: None })
 }
 
-fn upserted(upsertion: &ScramUpsertion) -> Result<MetadataRecord, ApiError> {
+fn upsertion_record(upsertion: &ScramUpsertion) -> Result<MetadataRecord, ApiError> {
     let ScramUpsertion { user, mechanism, iterations, salt, salted_password } = upsertion;
     let mechanism = check(user, *mechanism)?;
     let unacceptable = |why: &str| Err(ApiError::new(ErrorCode::UnacceptableCredential, why));

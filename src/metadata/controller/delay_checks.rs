@@ -35,7 +35,7 @@ pub(super) fn end_pause(current: &SettingMap, next: &mut SettingMap) {
 
 /// A client that replaces all settings often does not know those of delay topics. Omitting the target therefore keeps
 /// all of them, and omitting the pause does not resume the delivery.
-pub(super) fn keep_delay_settings(current: &SettingMap, next: &mut SettingMap) {
+pub(super) fn retain_delay_settings(current: &SettingMap, next: &mut SettingMap) {
     if delay_target(current).is_none() {
         return;
     }

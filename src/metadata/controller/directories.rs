@@ -63,7 +63,7 @@ fn assign(round: &mut Round, broker: &Broker, request: &DirectoryAssignment) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::rules::Rules;
+    use crate::controller::rules::ControllerRules;
     use ottla_image::ClusterImage;
     use ottla_image::partitions::{PartitionChange, PartitionRegistration};
     use ottla_image::record::MetadataRecord;
@@ -90,7 +90,7 @@ mod tests {
             MetadataRecord::Topic { id: TOPIC, name: "t".into() },
             MetadataRecord::Partition { topic: TOPIC, index: 0, registration },
         ]);
-        let mut round = Round::new(image, Rules::plain());
+        let mut round = Round::new(image, ControllerRules::plain());
         let assignments = vec![DirectoryAssignment { topic: TOPIC, index: 0, directory: REPLACED_BY }];
         let request = AssignDirectories { broker: broker.id, epoch: broker.epoch, assignments };
         assert_eq!(request.decide(&mut round), Ok(vec![Ok(())]));

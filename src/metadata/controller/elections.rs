@@ -67,7 +67,7 @@ pub fn remove_offline_replicas(round: &mut Round, broker: BrokerId, offline: &[K
 }
 
 /// Elects a broker that is active again as the leader of every leaderless partition that it is eligible to lead.
-pub fn elect_returned(round: &mut Round, broker: BrokerId) {
+pub fn elect_unfenced(round: &mut Round, broker: BrokerId) {
     change(round, |partition| partition.leader.is_none() && partition.replicas.contains(&broker), |_| {});
 }
 
@@ -101,11 +101,11 @@ pub struct ElectLeaders {
 }
 
 /// A partition's topic name and index, and the result of its election.
-pub type Elected = (String, PartitionIndex, Result<(), ApiError>);
+pub type PartitionElectionResult = (String, PartitionIndex, Result<(), ApiError>);
 
 impl ControllerRequest for ElectLeaders {
     /// The results, in request order. If the request covers all partitions, those that need no election are omitted.
-    type Answer = Vec<Elected>;
+    type Answer = Vec<PartitionElectionResult>;
 
     fn decide(self, round: &mut Round) -> Self::Answer {
         let all = self.partitions.is_none();
@@ -151,7 +151,7 @@ fn elect(
     plan.election = election;
     if is_named
         && election == Election::Unclean
-        && let Some((broker, directory)) = new_home(partition, &image.brokers)
+        && let Some((broker, directory)) = choose_destination(partition, &image.brokers)
     {
         plan.put(broker, directory);
     }
@@ -163,7 +163,7 @@ fn elect(
 
 /// Returns the broker and directory where an empty log may be created for a partition whose replicas were all in lost
 /// directories.
-fn new_home(partition: &PartitionRegistration, brokers: &Brokers) -> Option<(BrokerId, KafkaUuid)> {
+fn choose_destination(partition: &PartitionRegistration, brokers: &Brokers) -> Option<(BrokerId, KafkaUuid)> {
     let is_gone = |id: &BrokerId| brokers.by_id(*id).is_some_and(|broker| !broker.has_online(partition.directory(*id)));
     let mut active = partition.replicas.iter().filter(|id| brokers.is_active(**id));
     let home = active.find_map(|id| {

@@ -52,7 +52,7 @@ impl ControllerRequest for UpdateFeatures {
         let mut records = Vec::new();
         let own = &round.rules().controller.features;
         if updates.iter().any(|update| update.name == ELR_VERSION && update.level > 0) {
-            records = one_min_isr(image, round.rules().controller.min_insync_replicas);
+            records = unify_min_isr(image, round.rules().controller.min_insync_replicas);
         }
         for update in updates {
             let checked = round.node_levels().map_or(Ok(()), |nodes| check_ottla_version(&nodes, update));
@@ -104,7 +104,7 @@ fn check_dependencies(image: &ClusterImage, updates: &[FeatureUpdate], update: &
 
 /// Returns the records that leave one cluster-wide min.insync.replicas and no per-broker values, as eligible leader
 /// replicas require (KIP-966).
-fn one_min_isr(image: &ClusterImage, default: i32) -> Vec<MetadataRecord> {
+fn unify_min_isr(image: &ClusterImage, default: i32) -> Vec<MetadataRecord> {
     let record = |name: &str, value| {
         let name = name.to_owned();
         let key = MIN_ISR.to_owned();

@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::acls::CreateAcls;
-use super::balancing::planner::{Hindrance, MovePlan, plan};
-use super::balancing::requests::{BalancePolicy, Goals};
+use super::balancing::planner::{MoveBlocker, MovePlan, plan};
+use super::balancing::requests::{BalanceGoals, BalancePolicy};
 use super::features::{FeatureUpdate, UpdateFeatures, UpgradeType};
 use super::jobs::{ChangeJobs, JobRequest, NewJob};
-use super::partitions::{CreatePartitions, Growth, MutationQuota};
+use super::partitions::{CreatePartitions, MutationQuota, NewPartitionsSpec};
 use super::reassignments::{ReassignPartitions, Reassignment};
 use super::registrations::{JoinCluster, Registration, UnregisterBroker};
 use super::round::{ControllerRequest, Round};
-use super::rules::{FeatureRanges, Rules};
+use super::rules::{ControllerRules, FeatureRanges};
 use super::settings::{AlterConfigs, Alteration, SettingAlteration, SettingChange};
 use super::tier::{ChangeTier, TierChange};
 use super::topics::{CreateTopics, NewTopic};
@@ -68,7 +68,7 @@ impl Cluster {
     }
 
     fn decide<R: ControllerRequest>(&mut self, request: R) -> Result<R::Answer, ApiError> {
-        let mut rules = Rules::plain();
+        let mut rules = ControllerRules::plain();
         rules.controller.features = features(PLAIN);
         let mut round = Round::new(self.image.clone(), rules).with_voters(self.voters.clone());
         let outcome = round.gated(|round| request.decide(round));
@@ -106,8 +106,9 @@ impl Cluster {
 
     fn grow(&mut self, name: &str, assignments: Option<Vec<Vec<BrokerId>>>) -> Outcome {
         let count = 6 + assignments.as_ref().map_or(6, Vec::len) as i32;
-        let growths = vec![Growth { topic: name.into(), count, assignments }];
-        self.decide(CreatePartitions { growths, seed: 0, validate: false, quota: MutationQuota::default() })?.remove(0)
+        let additions = vec![NewPartitionsSpec { topic: name.into(), count, assignments }];
+        self.decide(CreatePartitions { additions, seed: 0, validate: false, quota: MutationQuota::default() })?
+            .remove(0)
     }
 
     /// Alters a topic, or the default of all brokers if `name` is empty.
@@ -156,7 +157,7 @@ impl Cluster {
             disk_percent_max: 85,
             gone_after: Duration::MAX,
         };
-        plan(&self.image, &Goals::of(&self.image, &policy, BTreeSet::new()), &Default::default())
+        plan(&self.image, &BalanceGoals::of(&self.image, &policy, BTreeSet::new()), &Default::default())
     }
 
     fn hosts(&self, name: &str) -> BTreeSet<i32> {
@@ -286,10 +287,10 @@ fn no_request_places_a_replica_on_a_broker_that_cannot_hold_it() {
         cluster.create("plain", 2, &[]).unwrap();
         assert_rejected(cluster.set("plain", key, "true"), &reason);
         cluster.set("", DRAIN_BROKERS, "1").unwrap();
-        let hindrance = (Hindrance::Capability(BrokerId(3), capability), Some(BrokerId(1)));
-        assert_eq!(cluster.plan(false).hindered.into_keys().collect::<Vec<_>>(), [hindrance]);
+        let hindrance = (MoveBlocker::Capability(BrokerId(3), capability), Some(BrokerId(1)));
+        assert_eq!(cluster.plan(false).blocked_moves.into_keys().collect::<Vec<_>>(), [hindrance]);
         cluster.start(3, CAPABLE).unwrap();
-        assert!(cluster.plan(false).hindered.is_empty());
+        assert!(cluster.plan(false).blocked_moves.is_empty());
     }
 }
 

@@ -133,7 +133,7 @@ fn unfence(round: &mut Round, broker: &Broker) {
         // A broker that was fenced during its controlled shutdown and has returned is no longer shutting down.
         let shutting_down = broker.shutting_down.map(|_| false);
         accept(round, BrokerChange { fenced: Some(false), shutting_down, ..BrokerChange::of(broker.id, broker.epoch) });
-        elections::elect_returned(round, broker.id);
+        elections::elect_unfenced(round, broker.id);
     }
 }
 

@@ -40,7 +40,7 @@ pub struct AlteredPartition {
 }
 
 /// The response to the leader.
-pub type Altered = Result<AlteredPartition, ErrorCode>;
+pub type AlterPartitionResult = Result<AlteredPartition, ErrorCode>;
 
 /// Changes the ISRs of partitions.
 pub struct AlterPartitions {
@@ -52,7 +52,7 @@ pub struct AlterPartitions {
 
 impl ControllerRequest for AlterPartitions {
     /// The results, in request order.
-    type Answer = Result<Vec<Altered>, ApiError>;
+    type Answer = Result<Vec<AlterPartitionResult>, ApiError>;
 
     fn decide(self, round: &mut Round) -> Self::Answer {
         round.broker(self.sender, self.epoch)?;
@@ -62,7 +62,7 @@ impl ControllerRequest for AlterPartitions {
 
 /// Decides one proposal from `sender`. `NewLeaderElected` still produces a record: the proposal was accepted, and
 /// completed a reassignment that removes the sender.
-fn alter(round: &mut Round, sender: BrokerId, request: &AlterPartition) -> Altered {
+fn alter(round: &mut Round, sender: BrokerId, request: &AlterPartition) -> AlterPartitionResult {
     let mut plan = round.plan(request.topic, request.index)?;
     let topic = plan.topic;
     let before = plan.before;

@@ -32,7 +32,7 @@ impl ControllerRequest for ArchiveJobs {
         let mut records = Vec::new();
         for (id, record) in stored.filter_map(|state| Some((state.order.id, archived(image, state, up_to)?))) {
             records.push(record);
-            records.extend(is_repeated(image, id).then(|| repeated_job(id, false).into()));
+            records.extend(is_repeated(image, id).then(|| repeated_job_record(id, false).into()));
         }
         let name = NOTE.0.to_owned();
         let key = NOTE.1.to_owned();
@@ -44,7 +44,7 @@ impl ControllerRequest for ArchiveJobs {
 }
 
 /// Returns the record that marks a job as repeating a job of a mirror's source, or that clears the mark.
-pub(super) fn repeated_job(id: u32, is_noted: bool) -> MetadataRecord {
+pub(super) fn repeated_job_record(id: u32, is_noted: bool) -> MetadataRecord {
     let name = REPEATED.to_owned();
     let key = id.to_string();
     let value = is_noted.then(String::new);
@@ -76,7 +76,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::controller::rules::Rules;
+    use crate::controller::rules::ControllerRules;
     use ottla_base::ids::KafkaUuid;
     use ottla_image::jobs::{Job, JobChange, JobKind, newest_archived};
 
@@ -93,9 +93,9 @@ mod tests {
             let brokers = Vec::new();
             let job = Job { id, kind, given_ms: 0, salt: id.into(), topic, topic_name, hashes, ends, brokers };
             let changes = [JobChange::Given(Arc::new(job)), JobChange::Completed { id, at_ms: 1 }];
-            records.extend(changes.map(MetadataRecord::Order).into_iter().chain([repeated_job(id, id > 1)]));
+            records.extend(changes.map(MetadataRecord::Order).into_iter().chain([repeated_job_record(id, id > 1)]));
         }
-        let round = &mut Round::new(ClusterImage::default().replay(&records), Rules::plain());
+        let round = &mut Round::new(ClusterImage::default().replay(&records), ControllerRules::plain());
         ArchiveJobs(3).decide(round).unwrap();
         let kept = round.image().orders.iter().map(|it| (it.order.id, it.order.hashes.len()));
         assert_eq!(kept.collect::<Vec<_>>(), [(1, 1), (3, 0)]);
@@ -116,7 +116,7 @@ mod tests {
             records.push(MetadataRecord::Order(JobChange::Given(Arc::new(job))));
             records.extend((id < 3).then_some(MetadataRecord::Order(JobChange::Completed { id, at_ms: 1 })));
         }
-        let round = &mut Round::new(ClusterImage::default().replay(&records), Rules::plain());
+        let round = &mut Round::new(ClusterImage::default().replay(&records), ControllerRules::plain());
         ArchiveJobs(2).decide(round).unwrap();
         let jobs = &round.image().orders;
         assert_eq!(jobs.iter().map(|it| (it.order.id, it.order.hashes.len())).collect::<Vec<_>>(), [(2, 0), (3, 1)]);

@@ -22,7 +22,7 @@ use ottla_image::tier::{
     FirstRun, IndexRecord, IndexSummary, IndexedSpan, Pack, PackId, PackState, RemoteKind, TierOwner, TierRecord,
     indexes_of,
 };
-use ottla_image::tier_notes::{TierNote, TierStanding};
+use ottla_image::tier_notes::{TierNote, TierOwnershipState};
 use ottla_image::{ClusterImage, ClusterRecord, MetadataRecord, replay_records};
 
 /// The approximate maximum number of records in one round that raise a leader epoch by one.
@@ -42,7 +42,7 @@ pub enum ManifestChange {
     Standing {
         before: TierOwner,
         after: TierOwner,
-        standing: TierStanding,
+        standing: TierOwnershipState,
     },
     /// An encoded list of records that update the state carried over by an adoption.
     Adopt(Vec<u8>),
@@ -99,7 +99,7 @@ impl ControllerRequest for ManifestChange {
             }
             ManifestChange::Index(commit) => commit_index(image, *commit).map_err(refused)?,
             ManifestChange::Standing { before, after, standing } if image.tier.owner == before => {
-                change_standing(round, after, standing)
+                change_ownership(round, after, standing)
             }
             ManifestChange::Standing { .. } => {
                 return Err(refused(
@@ -129,19 +129,19 @@ fn tally(image: &ClusterImage, counts: Vec<(u32, u64, u64)>) -> Vec<ClusterRecor
     notes.filter(|(_, count)| *count > 0).map(add).collect()
 }
 
-fn of_tier(record: TierRecord) -> ClusterRecord {
+fn tier_record(record: TierRecord) -> ClusterRecord {
     MetadataRecord::Tier(record).into()
 }
 
-fn change_standing(round: &Round, after: TierOwner, standing: TierStanding) -> Vec<ClusterRecord> {
+fn change_ownership(round: &Round, after: TierOwner, standing: TierOwnershipState) -> Vec<ClusterRecord> {
     let image = round.image();
     let mut records: Vec<MetadataRecord> = claim(image, after).into_iter().map(MetadataRecord::Tier).collect();
     records.extend(standing.records(image));
-    if standing == TierStanding::Owner {
+    if standing == TierOwnershipState::Owner {
         records.push(TierNote::FirstGeneration.record(Some(after.generation)));
     }
     let mut records: Vec<_> = records.into_iter().map(ClusterRecord::Base).collect();
-    if TierStanding::of(image).awaits_manifest() && !standing.awaits_manifest() {
+    if TierOwnershipState::of(image).awaits_manifest() && !standing.awaits_manifest() {
         records.extend(new_epochs(image, EpochRaise::of(round)));
     }
     records
@@ -163,7 +163,7 @@ fn new_epochs(image: &ClusterImage, raise: EpochRaise) -> Vec<ClusterRecord> {
 }
 
 fn adopted(image: &ClusterImage, bytes: &[u8]) -> Result<Vec<ClusterRecord>, String> {
-    if TierStanding::of(image) == TierStanding::Owner {
+    if TierOwnershipState::of(image) == TierOwnershipState::Owner {
         return Err(
             "cannot import tiered storage metadata: an import is only possible while taking over a bucket, and \
             this cluster is already the bucket's owner"
@@ -174,7 +174,7 @@ fn adopted(image: &ClusterImage, bytes: &[u8]) -> Result<Vec<ClusterRecord>, Str
     let is_allowed = |record: &ClusterRecord| match record.base() {
         Some(MetadataRecord::Tier(TierRecord::Owner(_)) | MetadataRecord::RemoveTopic { .. }) => false,
         Some(MetadataRecord::Order(change)) if !matches!(change, JobChange::Given(_)) => false,
-        _ => StateKind::of_cluster_record(record).is_carried(RecoveryPath::Adoption),
+        _ => StateKind::of_cluster_record(record).is_preserved(RecoveryPath::Adoption),
     };
     if records.iter().all(is_allowed) {
         Ok(records)
@@ -204,7 +204,9 @@ fn commit_index(image: &ClusterImage, commit: IndexCommit) -> Result<Vec<Cluster
     let mut records = Vec::from_iter(place.map(|place| {
         let job = image.orders.latest();
         let bytes = place.length;
-        of_tier(Pack { state: PackState::Committed, order: job, topics: 0, bytes, live_bytes: 0 }.record(place.pack))
+        tier_record(
+            Pack { state: PackState::Committed, order: job, topics: 0, bytes, live_bytes: 0 }.record(place.pack),
+        )
     }));
     let packs = BTreeSet::from_iter(taken.iter().copied());
     let mut removals = current.map_or(0, |it| it.removals);
@@ -221,11 +223,11 @@ fn commit_index(image: &ClusterImage, commit: IndexCommit) -> Result<Vec<Cluster
     }
     after.iter_mut().for_each(|summary| summary.removals = removals);
     records.push(ClusterRecord::TierIndex(IndexRecord::Index { number, summary: after }));
-    records.extend(taken.into_iter().chain(written).map(|id| of_tier(TierRecord::RemovePack { id })));
+    records.extend(taken.into_iter().chain(written).map(|id| tier_record(TierRecord::RemovePack { id })));
     let dead = dead.into_iter().filter(|(id, ..)| state(id).is_none());
     let state = PackState::Committed;
     records.extend(
-        dead.map(|(id, job, topics, bytes)| of_tier(TierRecord::Pack { id, state, order: job, topics, bytes })),
+        dead.map(|(id, job, topics, bytes)| tier_record(TierRecord::Pack { id, state, order: job, topics, bytes })),
     );
     Ok(records)
 }

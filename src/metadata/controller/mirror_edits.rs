@@ -5,14 +5,14 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::controller::job_archive::repeated_job;
+use crate::controller::job_archive::repeated_job_record;
 use crate::controller::jobs::{ChangeJobs, JobRequest, NewJob};
 use crate::controller::leader_epochs::{next_epoch, next_epochs};
-use crate::controller::mirrors::{avoid_producer, invalid};
+use crate::controller::mirrors::{invalid, skip_producer_ids};
 use crate::controller::round::{ControllerRequest, Round};
 use crate::mirror_notes::{Failback, MirrorDefinition, MirroredTopic};
 use ottla_admin::mirrors::FailbackPhase;
-use ottla_admin::standby::{TakenTopic, UserCredential};
+use ottla_admin::standby::{CutOverTopic, UserCredential};
 use ottla_base::error::ApiError;
 use ottla_base::ids::{KafkaUuid, PartitionIndex, WallMillis};
 use ottla_image::ClusterImage;
@@ -27,7 +27,7 @@ pub enum MirrorEdit {
     Forget(Vec<String>),
     /// Makes those of the topics that the source has copied from this cluster read-only, all or none, and starts their
     /// failback.
-    FailBack(Vec<TakenTopic>),
+    FailBack(Vec<CutOverTopic>),
     /// Advances the failbacks of these topics from the first given phase to the second.
     Advance(Vec<String>, FailbackPhase, FailbackPhase),
     /// Reports that all replicas of these partitions have been truncated.
@@ -71,7 +71,7 @@ impl ControllerRequest for EditMirror {
                 for taken in &topics {
                     records.extend(closing(&image, &mirror, taken)?);
                 }
-                avoid_producer(round, 0);
+                skip_producer_ids(round, 0);
             }
             MirrorEdit::Advance(names, from, phase) => {
                 let due = names.iter().filter_map(|name| running(name)).filter(|(_, it)| it.phase == from);
@@ -99,7 +99,7 @@ impl ControllerRequest for EditMirror {
             }
             MirrorEdit::Erase(job, now_ms) => {
                 let id = ChangeJobs { request: JobRequest::Give(job), now_ms }.decide(round)?;
-                records.extend((id > image.orders.latest()).then(|| repeated_job(id, true)));
+                records.extend((id > image.orders.latest()).then(|| repeated_job_record(id, true)));
             }
             MirrorEdit::Users(stored, deleted) => records = user_records(stored, deleted)?,
         }
@@ -110,7 +110,7 @@ impl ControllerRequest for EditMirror {
 
 /// Returns the records that start a failback. There are none for a topic that is already a mirror, or that is not the
 /// original of the source's topic.
-fn closing(image: &ClusterImage, mirror: &str, taken: &TakenTopic) -> Result<Vec<MetadataRecord>, ApiError> {
+fn closing(image: &ClusterImage, mirror: &str, taken: &CutOverTopic) -> Result<Vec<MetadataRecord>, ApiError> {
     let name = &taken.name;
     let Some(topic) = image.topics.by_name(name).filter(|it| it.id.0 == taken.source_id) else { return Ok(Vec::new()) };
     let own = MirroredTopic::of(image, topic);

@@ -23,7 +23,8 @@ use crate::controller::round::{ControllerRequest, REQUEST_RECORDS_MAX, Round};
 use crate::controller::topics::{NewTopic, create};
 use crate::gate::capabilities::ReplicaRequirements;
 use crate::mirror_notes::{
-    Failback, MirrorCure, MirrorDefinition, MirrorFailure, MirroredTopic, PartitionStop, ProducerIdSpace, copies_record,
+    CutoverPoint, Failback, MirrorDefinition, MirrorFailure, MirrorRemedy, MirroredTopic, ProducerIdSpace,
+    copies_record,
 };
 use ottla_admin::jobs::JobAction;
 use ottla_admin::mirrors::{MirrorSource, MirrorState, TopicPatterns};
@@ -123,7 +124,7 @@ impl ControllerRequest for ChangeMirror {
             MirrorChange::Delete => of.delete()?,
             MirrorChange::Adopt(topics) => return Ok(of.adopt(topics, fresh_id, now_ms)),
             MirrorChange::RaiseEpochs(epochs) => of.raise_epochs(epochs),
-            MirrorChange::AvoidProducer(id) => avoid_producer(of.round, id),
+            MirrorChange::AvoidProducer(id) => skip_producer_ids(of.round, id),
             MirrorChange::Fail { topic, failures } => of.fail(KafkaUuid(topic), failures),
             MirrorChange::CaughtUp(times) => {
                 times.into_iter().for_each(|(name, at_ms)| of.amend(&name, |note| note.caught_up_ms = at_ms));
@@ -205,11 +206,11 @@ impl MirrorRound<'_> {
     ) -> Result<MirrorOutcome, ApiError> {
         let mut failed = self.closed(topics);
         failed.retain(|(_, note)| !note.failures.is_empty());
-        let is_renewed = |note: &MirroredTopic| note.failures.values().any(|it| it.cure == MirrorCure::CopyAnew);
+        let is_renewed = |note: &MirroredTopic| note.failures.values().any(|it| it.cure == MirrorRemedy::CopyAnew);
         // All are checked first: a copy must not be deleted if a policy would reject its replacement.
         for (name, _) in failed.iter().filter(|(_, note)| is_renewed(note)) {
             if let Some(topic) = self.round.image().topics.by_name(name) {
-                policy_checks::check_replacement(self.round, topic, brokers_for_copies(self.round.image()))?;
+                policy_checks::check_replacement(self.round, topic, mirror_factor_max(self.round.image()))?;
             }
         }
         for (number, (name, note)) in (0..).zip(&failed) {
@@ -220,7 +221,7 @@ impl MirrorRound<'_> {
             self.amend(name, |note| {
                 let lost = std::mem::take(&mut note.failures).into_iter();
                 note.accepted
-                    .extend(lost.filter(|(_, it)| it.cure == MirrorCure::AcceptLoss).map(|(at, it)| (at, it.at)));
+                    .extend(lost.filter(|(_, it)| it.cure == MirrorRemedy::AcceptLoss).map(|(at, it)| (at, it.at)));
             });
         }
         Ok(failed.into_iter().map(|(name, _)| (name, None)).collect())
@@ -243,7 +244,7 @@ impl MirrorRound<'_> {
         self.round.accept(vec![removal, MirroredTopic::record(&source.name, None)]);
         // If the creation is rejected, the topic is later rediscovered on the source.
         let records = self.creation(&source, note.state, note.is_forced, fresh_id, now_ms).unwrap_or_default();
-        self.round.accept(records.into_iter().map(|it| ahead_of(&source, it)).collect());
+        self.round.accept(records.into_iter().map(|it| with_epoch_ahead(&source, it)).collect());
         let Some(topic) = self.round.image().topics.by_name(&source.name).map(|topic| topic.id.0) else { return };
         // The source may still have what was erased here.
         for order in erasures.iter().filter(|order| order.kind.erases() && !order.hashes.is_empty()) {
@@ -284,7 +285,7 @@ impl MirrorRound<'_> {
     }
 
     fn adopt(&mut self, topics: Vec<SourceTopic>, fresh_id: TopicId, now_ms: WallMillis) -> MirrorOutcome {
-        avoid_producer(self.round, 0);
+        skip_producer_ids(self.round, 0);
         let mut refused = Vec::new();
         for (number, source) in (0..).zip(topics) {
             let fresh_id = KafkaUuid(fresh_id.0.wrapping_add(number));
@@ -293,7 +294,7 @@ impl MirrorRound<'_> {
                 _ if self.definition.started.is_empty() => continue,
                 _ => self.creation(&source, self.definition.state, self.definition.is_forced, fresh_id, now_ms),
             };
-            let records = records.map(|records| records.into_iter().map(|it| ahead_of(&source, it)).collect());
+            let records = records.map(|records| records.into_iter().map(|it| with_epoch_ahead(&source, it)).collect());
             if let Err(why) = records.and_then(|records| self.round.gated(|round| round.accept(records))) {
                 refused.push((source.name, Some(why.message)));
             }
@@ -315,7 +316,7 @@ impl MirrorRound<'_> {
         let own = KafkaUuid(source.id);
         let is_free = !own.is_zero() && image.topics.by_id(own).is_none() && !image.topics.was_deleted(own);
         let id = if is_free { own } else { fresh_id };
-        let brokers = brokers_for_copies(image);
+        let brokers = mirror_factor_max(image);
         let topic = NewTopic {
             name: source.name.clone(),
             partitions: i32::try_from(source.epochs.len()).unwrap_or(0),
@@ -338,10 +339,10 @@ impl MirrorRound<'_> {
         };
         let missing = topic.partitions.len() as PartitionIndex..source.epochs.len() as PartitionIndex;
         let factor = (first.replicas.len() - first.removing.len()) as i16;
-        let required = ReplicaRequirements::of_growth(image, topic);
+        let required = ReplicaRequirements::of_new_partitions(image, topic);
         let placed = place_in(image, &required, missing.clone(), factor, note.id as u64).map_err(invalid)?;
         if !missing.is_empty() {
-            policy_checks::check_growth(self.round, topic, source.epochs.len())?;
+            policy_checks::check_partition_increase(self.round, topic, source.epochs.len())?;
         }
         missing.zip(placed).map(|(index, replicas)| new_partition(image, topic.id, index, replicas, false)).collect()
     }
@@ -393,7 +394,7 @@ impl MirrorRound<'_> {
         for (topic, _) in stopping.iter().take(most) {
             let stops = topic.partitions.iter().zip(&ends[&*topic.name]);
             let stops =
-                stops.map(|(it, offset)| PartitionStop { offset: *offset, epoch: it.leader_epoch + 1 }).collect();
+                stops.map(|(it, offset)| CutoverPoint { offset: *offset, epoch: it.leader_epoch + 1 }).collect();
             self.amend(&topic.name, |note| {
                 note.state = MirrorState::Stopped;
                 note.stops = stops;
@@ -437,14 +438,14 @@ impl MirrorRound<'_> {
 }
 
 /// Returns the maximum replication factor that a new mirrored topic can currently get.
-pub fn brokers_for_copies(image: &ClusterImage) -> usize {
+pub fn mirror_factor_max(image: &ClusterImage) -> usize {
     let draining = draining(image);
     image.brokers.iter().filter(|it| it.takes_partitions() && !draining.contains(&it.id)).count()
 }
 
 /// Moves this cluster's producer ids far above the source's producer id `mirrored`, unless they are already clear of
 /// it.
-pub(super) fn avoid_producer(round: &mut Round, mirrored: ProducerId) {
+pub(super) fn skip_producer_ids(round: &mut Round, mirrored: ProducerId) {
     let mut space = ProducerIdSpace::of(round.image());
     let next = round.image().producer_ids;
     if space.is_clear_of(mirrored) {
@@ -459,7 +460,7 @@ pub(super) fn avoid_producer(round: &mut Round, mirrored: ProducerId) {
 }
 
 /// Starts a new partition at a leader epoch above that of its source.
-fn ahead_of(source: &SourceTopic, mut record: MetadataRecord) -> MetadataRecord {
+fn with_epoch_ahead(source: &SourceTopic, mut record: MetadataRecord) -> MetadataRecord {
     if let MetadataRecord::Partition { index, registration, .. } = &mut record {
         let of_source = source.epochs.get(*index as usize).map_or(0, |epoch| (*epoch).clamp(0, SOURCE_EPOCH_MAX));
         registration.leader_epoch = of_source + MIRROR_EPOCH_LEAD;

@@ -63,7 +63,7 @@ pub struct Plan<'a> {
 
 /// The outcome of an election. An unclean winner may lack committed records.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct Winner {
+struct ElectedLeader {
     id: Option<BrokerId>,
     unclean: bool,
 }
@@ -171,7 +171,7 @@ impl<'a> Plan<'a> {
         eligible
     }
 
-    fn elect(&self, elr: &[BrokerId], brokers: &Brokers) -> Winner {
+    fn elect(&self, elr: &[BrokerId], brokers: &Brokers) -> ElectedLeader {
         let accepted = |id: &BrokerId| {
             let excluded = [self.leaving, self.unclean_shutdown].contains(&Some(*id));
             let has_log = |broker: &Arc<Broker>| broker.has_online(self.directory(*id, brokers));
@@ -188,7 +188,7 @@ impl<'a> Plan<'a> {
         let leader = || self.before.leader.as_ref().filter(|id| valid(id));
         let next = || self.replicas.iter().find(|id| valid(id));
         if let Some(id) = preferred().or_else(leader).or_else(next) {
-            return Winner { id: Some(*id), unclean: false };
+            return ElectedLeader { id: Some(*id), unclean: false };
         }
         let last_known = match &self.before.last_known_elr[..] {
             [last] if self.rules.elr && elr.is_empty() && self.isr.is_empty() => Some(*last),
@@ -198,7 +198,7 @@ impl<'a> Plan<'a> {
         let may = self.election == Election::Unclean || silent;
         let any = || self.replicas.iter().find(|id| may && accepted(id)).copied();
         let id = last_known.filter(|id| self.replicas.contains(id) && accepted(id)).or_else(any);
-        Winner { id, unclean: id.is_some() }
+        ElectedLeader { id, unclean: id.is_some() }
     }
 
     /// Remembers the leader that a partition has just lost, until it has a leader again.
@@ -220,22 +220,22 @@ impl<'a> Plan<'a> {
     fn describe(self, mut change: PartitionChange, elr: Vec<BrokerId>, brokers: &Brokers) -> PartitionChange {
         let directories: Vec<KafkaUuid> = self.replicas.iter().map(|id| self.directory(*id, brokers)).collect();
         let known: Vec<KafkaUuid> = self.before.replicas.iter().map(|id| self.before.directory(*id)).collect();
-        change.directories = differing(&known, directories);
-        change.replicas = differing(&self.before.replicas, self.replicas);
-        change.adding = differing(&self.before.adding, self.adding);
-        change.removing = differing(&self.before.removing, self.removing);
-        change.elr = differing(&self.before.elr, elr);
+        change.directories = if_changed(&known, directories);
+        change.replicas = if_changed(&self.before.replicas, self.replicas);
+        change.adding = if_changed(&self.before.adding, self.adding);
+        change.removing = if_changed(&self.before.removing, self.removing);
+        change.elr = if_changed(&self.before.elr, elr);
         // Without eligible leader replicas, the last member of an ISR stays in it, because no other replica is known to
         // have all records.
         if self.rules.elr || !self.isr.is_empty() {
-            change.isr = differing(&self.before.isr, self.isr);
+            change.isr = if_changed(&self.before.isr, self.isr);
         }
         change.recovering = (self.recovering != self.before.recovering).then_some(self.recovering);
         change
     }
 }
 
-fn differing<T: PartialEq>(before: &Vec<T>, after: Vec<T>) -> Option<Vec<T>> {
+fn if_changed<T: PartialEq>(before: &Vec<T>, after: Vec<T>) -> Option<Vec<T>> {
     (*before != after).then_some(after)
 }
 

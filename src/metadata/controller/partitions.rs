@@ -44,7 +44,7 @@ impl MutationQuota {
 
 /// A topic to add partitions to, as specified in a CreatePartitions request.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Growth {
+pub struct NewPartitionsSpec {
     pub topic: String,
     /// The desired total number of partitions.
     pub count: i32,
@@ -54,7 +54,7 @@ pub struct Growth {
 
 /// Adds partitions to topics.
 pub struct CreatePartitions {
-    pub growths: Vec<Growth>,
+    pub additions: Vec<NewPartitionsSpec>,
     /// The seed that selects the initial leaders.
     pub seed: u64,
     /// Validate the request only, without changing anything.
@@ -67,20 +67,20 @@ impl ControllerRequest for CreatePartitions {
     type Answer = Vec<Result<(), ApiError>>;
 
     fn decide(self, round: &mut Round) -> Self::Answer {
-        if let Err(refused) = check_growth_total(round.image(), &self.growths) {
-            return self.growths.iter().map(|_| Err(refused.clone())).collect();
+        if let Err(refused) = check_added_total(round.image(), &self.additions) {
+            return self.additions.iter().map(|_| Err(refused.clone())).collect();
         }
-        round.each(self.growths, self.validate, |round, growth| grow(round, &growth, self.seed, &self.quota))
+        round.each(self.additions, self.validate, |round, growth| grow(round, &growth, self.seed, &self.quota))
     }
 }
 
 /// Rejects a CreatePartitions request as a whole if it would create too many partitions.
-fn check_growth_total(image: &ClusterImage, growths: &[Growth]) -> Result<(), ApiError> {
-    let wanted = |growth: &Growth| {
+fn check_added_total(image: &ClusterImage, additions: &[NewPartitionsSpec]) -> Result<(), ApiError> {
+    let wanted = |growth: &NewPartitionsSpec| {
         let current = image.topics.by_name(&growth.topic).map_or(0, |topic| topic.partitions.len() as i64);
         (i64::from(growth.count) - current).max(0)
     };
-    check_count(growths.iter().map(wanted).sum())
+    check_count(additions.iter().map(wanted).sum())
 }
 
 /// Rejects a request that would create too many partitions.
@@ -92,7 +92,7 @@ pub fn check_count(partitions: i64) -> Result<(), ApiError> {
     Ok(())
 }
 
-fn grow(round: &mut Round, growth: &Growth, seed: u64, quota: &MutationQuota) -> Result<(), ApiError> {
+fn grow(round: &mut Round, growth: &NewPartitionsSpec, seed: u64, quota: &MutationQuota) -> Result<(), ApiError> {
     let image = round.image();
     let Some(topic) = image.topics.by_name(&growth.topic) else {
         let message = "This server does not host this topic-partition.";
@@ -113,31 +113,31 @@ fn grow(round: &mut Round, growth: &Growth, seed: u64, quota: &MutationQuota) ->
     }
     // A partition that is being moved has its old and its new replicas.
     let factor = topic.partitions.first().map_or(1, |first| first.replicas.len() - first.removing.len());
-    let required = ReplicaRequirements::of_growth(image, topic);
+    let required = ReplicaRequirements::of_new_partitions(image, topic);
     let replicas = match &growth.assignments {
-        Some(assignments) => assigned_growth(image, assignments, growth.count - current, factor)?,
+        Some(assignments) => assigned_additions(image, assignments, growth.count - current, factor)?,
         None => placement::place_in(image, &required, current..growth.count, factor as i16, seed)
             .map_err(|why| ApiError::new(ErrorCode::InvalidReplicationFactor, why))?,
     };
-    required.check(image, replicas.iter().flatten().copied()).map_err(bad_assignment)?;
+    required.check(image, replicas.iter().flatten().copied()).map_err(invalid_assignment)?;
     let assigned = growth.assignments.is_some();
     let partitions = (current..).zip(replicas);
     let records = partitions.map(|(index, replicas)| new_partition(image, topic.id, index, replicas, assigned));
     let records = records.collect::<Result<Vec<_>, _>>()?;
-    policy_checks::check_growth(round, topic, growth.count as usize)?;
+    policy_checks::check_partition_increase(round, topic, growth.count as usize)?;
     quota.take(records.len())?;
     round.accept(records);
     Ok(())
 }
 
-fn assigned_growth(
+fn assigned_additions(
     image: &ClusterImage,
     assignments: &[Vec<BrokerId>],
     additional: i32,
     factor: usize,
 ) -> Result<Vec<Vec<BrokerId>>, ApiError> {
     if assignments.len() != additional as usize {
-        return Err(bad_assignment(format!(
+        return Err(invalid_assignment(format!(
             "Attempted to add {additional} additional partition(s), but only {} assignment(s) were specified.",
             assignments.len()
         )));
@@ -150,7 +150,7 @@ fn assigned_growth(
 
 /// Rejects a manual replica assignment that is not valid for any partition.
 pub fn check_assignment(image: &ClusterImage, replicas: &[BrokerId], factor: Option<usize>) -> Result<(), ApiError> {
-    let refuse = |why: String| Err(bad_assignment(format!("The manual partition assignment includes {why}")));
+    let refuse = |why: String| Err(invalid_assignment(format!("The manual partition assignment includes {why}")));
     if replicas.is_empty() {
         return refuse("an empty replica list.".into());
     }
@@ -179,13 +179,13 @@ pub fn check_assignment(image: &ClusterImage, replicas: &[BrokerId], factor: Opt
 /// Rejects a manual assignment that puts new replicas on draining brokers.
 pub fn check_not_draining(image: &ClusterImage, replicas: &[BrokerId]) -> Result<(), ApiError> {
     let Some(id) = draining(image).into_iter().find(|id| replicas.contains(id)) else { return Ok(()) };
-    Err(bad_assignment(format!(
+    Err(invalid_assignment(format!(
         "The manual partition assignment includes broker {id}, but that broker is listed in {DRAIN_BROKERS}."
     )))
 }
 
 /// Returns the error for an invalid manual replica assignment.
-pub fn bad_assignment(message: String) -> ApiError {
+pub fn invalid_assignment(message: String) -> ApiError {
     ApiError::new(ErrorCode::InvalidReplicaAssignment, message)
 }
 
@@ -204,7 +204,7 @@ pub fn new_partition(
     let isr: Vec<BrokerId> = replicas.iter().copied().filter(|id| image.brokers.is_active(*id)).collect();
     let Some(leader) = isr.first().copied() else {
         return Err(if assigned {
-            bad_assignment(format!(
+            invalid_assignment(format!(
                 "All brokers specified in the manual partition assignment for partition {index} are fenced or in \
                  controlled shutdown."
             ))

@@ -34,7 +34,8 @@ pub fn place_in(
 ) -> Result<Vec<Vec<BrokerId>>, String> {
     let draining = draining(image);
     let staying = || image.brokers.iter().filter(|broker| !draining.contains(&broker.id));
-    let capable: Vec<_> = staying().filter(|broker| required.unmet(image, broker.id).is_none()).cloned().collect();
+    let capable: Vec<_> =
+        staying().filter(|broker| required.unmet_capability(image, broker.id).is_none()).cloned().collect();
     place(&capable, partitions, factor, seed).map_err(|why| {
         let drained = format!(
             "Brokers that are being drained ({DRAIN_BROKERS}) get no new replicas: {}.",
@@ -106,14 +107,14 @@ fn one(leaders: &[&Broker], spare: &[&Broker], start: usize, index: usize, wante
         leaders[(leader_at + 1 + shifted) % leaders.len()]
     });
     let mut chosen = vec![leaders[leader_at]];
-    take_evenly(&mut chosen, followers.collect(), wanted);
-    take_evenly(&mut chosen, spare.to_vec(), wanted);
+    pick_across_racks(&mut chosen, followers.collect(), wanted);
+    pick_across_racks(&mut chosen, spare.to_vec(), wanted);
     chosen.iter().map(|broker| broker.id).collect()
 }
 
 /// Takes from `candidates` until `wanted` brokers are chosen, always picking the first candidate in the least used
 /// racks.
-fn take_evenly<'a>(chosen: &mut Vec<&'a Broker>, mut candidates: Vec<&'a Broker>, wanted: usize) {
+fn pick_across_racks<'a>(chosen: &mut Vec<&'a Broker>, mut candidates: Vec<&'a Broker>, wanted: usize) {
     while chosen.len() < wanted && !candidates.is_empty() {
         let in_rack = |candidate: &Broker| chosen.iter().filter(|broker| broker.rack == candidate.rack).count();
         let least = (0..candidates.len()).min_by_key(|at| in_rack(candidates[*at])).unwrap_or(0);

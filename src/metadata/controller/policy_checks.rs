@@ -9,15 +9,15 @@ use std::sync::Arc;
 use crate::controller::balancing::requests::run_factor_in;
 use crate::controller::round::Round;
 use crate::controller::tier;
-use crate::policies::{policy_violation, shortened};
+use crate::policies::{policy_violation, truncate_message};
 use ottla_base::error::{ApiError, ErrorCode};
-use ottla_config::topic_policies::{TOPIC_POLICIES, TopicOutline, TopicPolicies};
+use ottla_config::topic_policies::{TOPIC_POLICIES, TopicPolicies, TopicPolicyInput};
 use ottla_image::partitions::PartitionRegistration;
 use ottla_image::settings::{ResourceKind, SettingMap};
 use ottla_image::topics::Topic;
 
 /// `topic` has the settings that will be stored with the new topic.
-pub(super) fn check_creation(round: &Round, name: &str, topic: TopicOutline) -> Result<(), ApiError> {
+pub(super) fn check_creation(round: &Round, name: &str, topic: TopicPolicyInput) -> Result<(), ApiError> {
     round.policies().map_or(Ok(()), |policies| policies.check_change(name, None, topic))
 }
 
@@ -29,14 +29,18 @@ pub(super) fn check_deletion(round: &Round, topic: &Topic) -> Result<(), ApiErro
 pub(super) fn check_replacement(round: &Round, topic: &Topic, brokers: usize) -> Result<(), ApiError> {
     check_deletion(round, topic)?;
     let old = outline(round, topic);
-    check_creation(round, &topic.name, TopicOutline { replication_factor: old.replication_factor.min(brokers), ..old })
+    check_creation(
+        round,
+        &topic.name,
+        TopicPolicyInput { replication_factor: old.replication_factor.min(brokers), ..old },
+    )
 }
 
 /// `partitions` is the new total.
-pub(super) fn check_growth(round: &Round, topic: &Topic, partitions: usize) -> Result<(), ApiError> {
+pub(super) fn check_partition_increase(round: &Round, topic: &Topic, partitions: usize) -> Result<(), ApiError> {
     let Some(policies) = round.policies() else { return Ok(()) };
     let before = outline(round, topic);
-    let after = TopicOutline { partitions, ..before.clone() };
+    let after = TopicPolicyInput { partitions, ..before.clone() };
     policies.check_change(&topic.name, Some(before), after)
 }
 
@@ -50,7 +54,8 @@ pub(super) fn check_replicas(
     let current = replication_factor(partition);
     let Some(policies) = round.policies().filter(|_| replicas != current) else { return Ok(()) };
     // Only the replication factor changes, so no other value can get worse.
-    let with_factor = |replication_factor: usize| TopicOutline { replication_factor, ..TopicOutline::default() };
+    let with_factor =
+        |replication_factor: usize| TopicPolicyInput { replication_factor, ..TopicPolicyInput::default() };
     policies.check_change(&topic.name, Some(with_factor(current)), with_factor(replicas))
 }
 
@@ -72,7 +77,7 @@ pub(super) fn check_settings(
             {
                 policies.check_deletion(name)?;
             }
-            let with_own = |own: &SettingMap| TopicOutline { settings: own.clone(), ..TopicOutline::default() };
+            let with_own = |own: &SettingMap| TopicPolicyInput { settings: own.clone(), ..TopicPolicyInput::default() };
             policies.check_change(name, Some(with_own(current)), with_own(next))
         }
         ResourceKind::Broker if name.is_empty() => check_cluster_settings(round, current, next),
@@ -94,8 +99,8 @@ fn check_cluster_settings(round: &Round, current: &SettingMap, next: &SettingMap
         return Ok(());
     }
     let policies = TopicPolicies::parse(round.policy_cache().text(next))
-        .map_err(|why| ApiError::new(ErrorCode::InvalidConfig, shortened(&why)))?;
-    let Some(violation) = factor.and_then(|factor| policies.limiting_replicas(factor)) else { return Ok(()) };
+        .map_err(|why| ApiError::new(ErrorCode::InvalidConfig, truncate_message(&why)))?;
+    let Some(violation) = factor.and_then(|factor| policies.replication_violation(factor)) else { return Ok(()) };
     let remedy = if is_new_factor {
         "Choose a lower replication factor, or change the policy."
     } else {
@@ -106,8 +111,8 @@ fn check_cluster_settings(round: &Round, current: &SettingMap, next: &SettingMap
     )))
 }
 
-fn outline(round: &Round, topic: &Topic) -> TopicOutline {
-    TopicOutline {
+fn outline(round: &Round, topic: &Topic) -> TopicPolicyInput {
+    TopicPolicyInput {
         partitions: topic.partitions.len(),
         replication_factor: topic.partitions.iter().map(replication_factor).min().unwrap_or(0),
         settings: (*round.image().settings.of(ResourceKind::Topic, &topic.name)).clone(),

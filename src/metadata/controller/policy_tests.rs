@@ -6,10 +6,10 @@ use super::mirrors::{ChangeMirror, MirrorChange, MirrorOutcome, SourceTopic};
 use super::partitions::MutationQuota;
 use super::reassignments::{ReassignPartitions, Reassignment};
 use super::round::{ControllerRequest, Round};
-use super::rules::Rules;
+use super::rules::ControllerRules;
 use super::settings::{AlterConfigs, Alteration, SettingAlteration, SettingChange};
 use super::topics::{CreateTopics, DeleteTopics, NewTopic};
-use crate::mirror_notes::{MirrorCure, MirrorFailure};
+use crate::mirror_notes::{MirrorFailure, MirrorRemedy};
 use ottla_admin::balancing::{BALANCE_ONCE, BALANCE_ONCE_FACTOR};
 use ottla_admin::mirrors::{MirrorSource, TopicPatterns};
 use ottla_base::error::{ApiError, ErrorCode};
@@ -28,7 +28,7 @@ impl GovernedCluster {
     }
 
     fn decide<R: ControllerRequest>(&mut self, request: R) -> R::Answer {
-        let mut round = Round::new(self.0.clone(), Rules::plain());
+        let mut round = Round::new(self.0.clone(), ControllerRules::plain());
         let response = request.decide(&mut round);
         self.0.absorb(round.records());
         response
@@ -140,7 +140,7 @@ fn a_mirror_keeps_a_copy_that_it_must_not_replace() {
     let mut cluster = GovernedCluster::new();
     let define = MirrorChange::Define { source: MirrorSource::default(), cluster_id: "old".into(), is_new: true };
     let source = SourceTopic { name: "t".into(), id: 501, epochs: vec![0], factor: 1, settings: BTreeMap::new() };
-    let failures = [(0, Some(MirrorFailure { cure: MirrorCure::CopyAnew, at: 7, why: String::new() }))].into();
+    let failures = [(0, Some(MirrorFailure { cure: MirrorRemedy::CopyAnew, at: 7, why: String::new() }))].into();
     let start = MirrorChange::Start(TopicPatterns::default());
     let fail = MirrorChange::Fail { topic: 501, failures };
     for change in [define, start, MirrorChange::Adopt(vec![source]), fail] {

@@ -57,13 +57,13 @@ impl ControllerTasks {
 
     /// True if it is certain that no process is listening on the broker's endpoint.
     async fn is_gone(&self, id: BrokerId) -> bool {
-        self.refuses(id).await && {
+        self.is_connection_refused(id).await && {
             self.env().sleep(RETRY_PAUSE).await;
-            self.refuses(id).await
+            self.is_connection_refused(id).await
         }
     }
 
-    async fn refuses(&self, id: BrokerId) -> bool {
+    async fn is_connection_refused(&self, id: BrokerId) -> bool {
         let image = self.published.image();
         let endpoints = image.brokers.by_id(id).map(|broker| &broker.endpoints[..]).unwrap_or_default();
         let endpoint = endpoints.iter().find(|endpoint| endpoint.listener == self.settings.broker_listener);

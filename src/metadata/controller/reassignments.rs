@@ -7,7 +7,7 @@
 
 use crate::controller::balancing::requests::on_reassignment;
 use crate::controller::partition_change::{Election, Plan, without};
-use crate::controller::partitions::{bad_assignment, check_assignment, check_not_draining};
+use crate::controller::partitions::{check_assignment, check_not_draining, invalid_assignment};
 use crate::controller::policy_checks;
 use crate::controller::round::{ControllerRequest, Round};
 use crate::gate::capabilities::ReplicaRequirements;
@@ -67,7 +67,7 @@ fn reassign(round: &mut Round, request: &Reassignment, factor_may_change: bool) 
             let arriving = without(target, &partition.replicas);
             check_not_draining(image, &arriving)?;
             let required = ReplicaRequirements::of_moves(image, topic, &partition.replicas);
-            required.check(image, arriving).map_err(bad_assignment)?;
+            required.check(image, arriving).map_err(invalid_assignment)?;
             if !factor_may_change {
                 check_factor(partition, target)?;
             }

@@ -42,7 +42,7 @@ pub struct Registration {
 
 /// Builds the incarnation id of a process that holds the lock on a data directory: one half identifies the lock, and
 /// the other half comes from `random`. Kafka and earlier releases treat it as an ordinary id.
-pub fn incarnation_under(lock: u64, random: KafkaUuid) -> KafkaUuid {
+pub fn incarnation_for_lock(lock: u64, random: KafkaUuid) -> KafkaUuid {
     KafkaUuid((random.0 << 64) | u128::from(lock))
 }
 

@@ -68,7 +68,7 @@ fn resign(round: &mut Round, broker: BrokerId, id: TopicIdPartition, how: Resign
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::rules::Rules;
+    use crate::controller::rules::ControllerRules;
     use ottla_base::ids::KafkaUuid;
     use ottla_image::ClusterImage;
     use ottla_image::brokers::Broker;
@@ -95,7 +95,7 @@ mod tests {
             MetadataRecord::Config { kind: ResourceKind::Topic, name: "t".into(), key, value },
             MetadataRecord::Partition { topic: ID.topic, index: 0, registration },
         ]);
-        let mut round = Round::new(image, Rules::plain());
+        let mut round = Round::new(image, ControllerRules::plain());
         let request = Resign { broker: BrokerId(1), epoch: Broker::plain(1).epoch, partitions: vec![ID], how };
         let granted = request.decide(&mut round).unwrap()[0];
         let now = round.plan(ID.topic, 0).unwrap().before;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use crate::controller::partition_change::Plan;
-use crate::controller::rules::Rules;
+use crate::controller::rules::ControllerRules;
 use crate::gate::features::GatedFeature;
 use crate::gate::levels::{NodeLevels, declared_level};
 use crate::policies::{ActivePolicies, PolicyCache};
@@ -38,7 +38,7 @@ pub struct Round {
     records: Vec<MetadataRecord>,
     /// The records of types newer than the base records, each with its position among all records of the round.
     later: Vec<(usize, ClusterRecord)>,
-    rules: Rules,
+    rules: ControllerRules,
     voters: Vec<BrokerId>,
     policies: Arc<PolicyCache>,
     /// The image before the round, and which gated features it was found to use.
@@ -56,7 +56,7 @@ struct GateViolation {
 }
 
 impl Round {
-    pub fn new(image: ClusterImage, rules: Rules) -> Round {
+    pub fn new(image: ClusterImage, rules: ControllerRules) -> Round {
         Round {
             before: image.clone(),
             image,
@@ -119,7 +119,7 @@ impl Round {
         &self.image
     }
 
-    pub fn rules(&self) -> &Rules {
+    pub fn rules(&self) -> &ControllerRules {
         &self.rules
     }
 

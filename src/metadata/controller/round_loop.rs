@@ -19,7 +19,7 @@ use tokio::sync::{mpsc, watch};
 
 use crate::controller::queue::{Queued, REQUESTS_MAX, RequestQueue, not_controller};
 use crate::controller::round::Round;
-use crate::controller::rules::Rules;
+use crate::controller::rules::ControllerRules;
 use crate::quorum::raft_node::{Proposed, RaftNode};
 use ottla_base::env::Env;
 use ottla_base::error::{ApiError, ErrorCode};
@@ -39,9 +39,9 @@ const CLAIM_RETRY: Duration = Duration::from_millis(100);
 
 /// This node's controller, which is active while the node leads the quorum.
 pub struct Controller {
-    claimant: Claimant,
+    activator: ControllerActivator,
     queue: mpsc::Receiver<Box<dyn Queued>>,
-    rules: Rules,
+    rules: ControllerRules,
     /// The controller epoch while this controller is active.
     active: watch::Sender<Option<i32>>,
 }
@@ -50,14 +50,14 @@ impl Controller {
     pub fn new(
         env: &Env,
         quorum: RaftNode,
-        rules: Rules,
+        rules: ControllerRules,
         identity: ActiveController,
         bootstrap: Vec<MetadataRecord>,
     ) -> (Controller, RequestQueue) {
         let (sender, queue) = mpsc::channel(REQUESTS_MAX);
         let (active, is_active) = watch::channel(None);
-        let claimant = Claimant { env: env.clone(), quorum, identity, bootstrap };
-        (Controller { claimant, queue, rules, active }, RequestQueue { queue: sender, active: is_active })
+        let activator = ControllerActivator { env: env.clone(), quorum, identity, bootstrap };
+        (Controller { activator, queue, rules, active }, RequestQueue { queue: sender, active: is_active })
     }
 
     /// Runs until the quorum has shut down or every [`RequestQueue`] has been dropped, and returns the reason.
@@ -81,7 +81,7 @@ impl Controller {
     /// node leads.
     async fn become_active(&mut self) -> Result<i32, String> {
         loop {
-            let mut leading = pin!(self.claimant.lead());
+            let mut leading = pin!(self.activator.lead());
             loop {
                 tokio::select! {
                     biased;
@@ -89,7 +89,7 @@ impl Controller {
                     request = self.queue.recv() => request.ok_or(NO_SENDER)?.release(Err(not_controller())),
                 }
             }
-            if let Some(epoch) = self.claimant.claim().await {
+            if let Some(epoch) = self.activator.claim().await {
                 return Ok(epoch);
             }
         }
@@ -97,7 +97,7 @@ impl Controller {
 
     /// Runs rounds until this controller is no longer active (`Ok`) or can never be again (`Err`).
     async fn serve(&mut self, epoch: i32) -> Result<(), String> {
-        let quorum = self.claimant.quorum.clone();
+        let quorum = self.activator.quorum.clone();
         let mut ended = pin!(quorum.ended());
         let mut deposed = pin!(quorum.wait_until_deposed());
         let mut image = quorum.image();
@@ -154,7 +154,7 @@ impl Controller {
         if records.is_empty() {
             return Ok(());
         }
-        match self.claimant.quorum.propose(stamp, records).await {
+        match self.activator.quorum.propose(stamp, records).await {
             Proposed::Applied { .. } => Ok(()),
             Proposed::Stale | Proposed::NotLeader => Err(not_controller()),
             Proposed::Unknown(reason) => {
@@ -169,7 +169,7 @@ impl Controller {
 }
 
 /// Makes this node the active controller.
-struct Claimant {
+struct ControllerActivator {
     env: Env,
     quorum: RaftNode,
     identity: ActiveController,
@@ -177,7 +177,7 @@ struct Claimant {
     bootstrap: Vec<MetadataRecord>,
 }
 
-impl Claimant {
+impl ControllerActivator {
     /// Waits until this node is the Raft leader and no voter change is partially complete. An error is permanent.
     async fn lead(&self) -> Result<(), String> {
         loop {

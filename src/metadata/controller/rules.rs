@@ -87,13 +87,13 @@ impl Default for ControllerSettings {
 
 /// The inputs to decisions other than the image.
 #[derive(Clone)]
-pub struct Rules {
+pub struct ControllerRules {
     pub topic_defaults: TopicDefaults,
     pub settings_check: SettingsCheck,
     pub controller: ControllerSettings,
 }
 
-impl Rules {
+impl ControllerRules {
     /// Rejects settings that are not valid for the resource.
     pub fn check(&self, kind: ResourceKind, name: &str, settings: &SettingMap) -> Result<(), ApiError> {
         (self.settings_check)(kind, name, settings)
@@ -120,16 +120,16 @@ impl Rules {
     }
 }
 
-impl fmt::Debug for Rules {
+impl fmt::Debug for ControllerRules {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Rules").field("controller", &self.controller).finish_non_exhaustive()
     }
 }
 
 #[cfg(test)]
-impl Rules {
+impl ControllerRules {
     /// Test rules: topics have two partitions with one replica each, and the key `illegal` is rejected as unknown.
-    pub fn plain() -> Rules {
+    pub fn plain() -> ControllerRules {
         let check: SettingsCheck = Arc::new(|_, _, settings| match settings.get("illegal") {
             Some(value) => {
                 let why = format!("Unknown topic config name: illegal={value}");
@@ -138,6 +138,6 @@ impl Rules {
             None => Ok(()),
         });
         let topic_defaults = TopicDefaults { partitions: 2, replication_factor: 1 };
-        Rules { topic_defaults, settings_check: check, controller: ControllerSettings::default() }
+        ControllerRules { topic_defaults, settings_check: check, controller: ControllerSettings::default() }
     }
 }

@@ -156,7 +156,7 @@ impl Sessions {
     }
 
     /// Records that a heartbeat timed out.
-    pub fn note_timeout(&self) {
+    pub fn record_timeout(&self) {
         self.table.lock().timed_out += 1;
     }
 

@@ -4,7 +4,7 @@
 //! this module does not know the settings table.
 
 use crate::controller::balancing::requests::on_settings;
-use crate::controller::delay_checks::{check_delay_settings, end_pause, keep_delay_settings};
+use crate::controller::delay_checks::{check_delay_settings, end_pause, retain_delay_settings};
 use crate::controller::policy_checks;
 use crate::controller::round::{ControllerRequest, Round};
 use crate::controller::rules::MIN_ISR;
@@ -100,15 +100,15 @@ fn alter(round: &mut Round, request: &SettingAlteration) -> Result<(), ApiError>
     check_lengths(&current, &next)?;
     if *kind == ResourceKind::Topic {
         if let Alteration::Replace(_) = alteration {
-            keep_delay_settings(&current, &mut next);
+            retain_delay_settings(&current, &mut next);
         }
         end_pause(&current, &mut next);
         // A controller without a root key can still change the other settings of an encrypted topic.
         let mut checked = next.clone();
         checked.retain(|key, value| key != ENCRYPT || current.get(key) != Some(value));
         tiered_settings::check_topic(image, round.rules(), name, &checked)?;
-        keep_encryption(round, request, &current, &mut next);
-        tiered_settings::check_turning_off(image, name, &current, &next)?;
+        retain_encryption(round, request, &current, &mut next);
+        tiered_settings::check_disabling(image, name, &current, &next)?;
         if let Some(topic) = image.topics.by_name(name) {
             check_delay_settings(image, name, topic.partitions.len(), &current, &next)?;
         }
@@ -131,7 +131,7 @@ fn alter(round: &mut Round, request: &SettingAlteration) -> Result<(), ApiError>
         value: value.cloned(),
     };
     let mut records: Vec<MetadataRecord> = differences.map(record).collect();
-    records.extend(forgotten_elr(image, request, &records));
+    records.extend(clear_elr_record(image, request, &records));
     if *kind == ResourceKind::Broker && name.is_empty() {
         records.extend(on_settings(image, &next, |key| alteration.names(key, &current))?);
     }
@@ -144,7 +144,7 @@ fn alter(round: &mut Round, request: &SettingAlteration) -> Result<(), ApiError>
 
 /// Deleting `ottla.encrypt` from a topic applies the brokers' default. A client that replaces all settings usually does
 /// not know this one, so omitting it does not decrypt the topic.
-fn keep_encryption(round: &Round, request: &SettingAlteration, current: &SettingMap, next: &mut SettingMap) {
+fn retain_encryption(round: &Round, request: &SettingAlteration, current: &SettingMap, next: &mut SettingMap) {
     match (flag(current, ENCRYPT), &request.alteration) {
         (Some(true), Alteration::Replace(_)) => _ = next.entry(ENCRYPT.to_owned()).or_insert_with(|| "true".to_owned()),
         (Some(_), _) => topic_encryption::inherit(round, &request.name, next),
@@ -175,7 +175,7 @@ fn check_capabilities(
 
 /// Returns the record that clears the eligible leader replicas if `min.insync.replicas` changes, because eligibility
 /// depends on that value.
-fn forgotten_elr(
+fn clear_elr_record(
     image: &ClusterImage,
     request: &SettingAlteration,
     records: &[MetadataRecord],
@@ -310,7 +310,7 @@ fn check_exists(image: &ClusterImage, kind: ResourceKind, name: &str) -> Result<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::rules::Rules;
+    use crate::controller::rules::ControllerRules;
     use ottla_base::ids::KafkaUuid;
     use ottla_image::ActiveController;
 
@@ -334,7 +334,7 @@ mod tests {
                 value: Some("1".into()),
             },
         ]);
-        let mut round = Round::new(image, Rules::plain());
+        let mut round = Round::new(image, ControllerRules::plain());
         let request = SettingAlteration { kind: ResourceKind::Broker, name: name.to_owned(), alteration };
         alter(&mut round, &request).map(|()| round.records().len()).map_err(|why| why.message)
     }

@@ -60,7 +60,7 @@ impl ControllerTasks {
         let Heartbeat { id, epoch, .. } = heartbeat;
         let response = self.requests.request(BrokerHeartbeat { heartbeat, sessions: self.sessions.clone() }).await;
         if response.as_ref().is_err_and(|refused| refused.code == ErrorCode::RequestTimedOut) {
-            self.sessions.note_timeout();
+            self.sessions.record_timeout();
         }
         let response = response??;
         if response.shut_down {

@@ -217,7 +217,7 @@ pub(super) fn claim(image: &ClusterImage, owner: TierOwner) -> Vec<TierRecord> {
 }
 
 /// True if the leader of this epoch may change the log.
-fn is_led(image: &ClusterImage, (kind, id): RemoteId, epoch: LeaderEpoch) -> bool {
+fn is_current_leader(image: &ClusterImage, (kind, id): RemoteId, epoch: LeaderEpoch) -> bool {
     let Some(topic) = image.topics.by_id(id.topic) else { return false };
     topic.partition(id.partition).is_some_and(|partition| partition.leader_epoch == epoch)
         && (kind != RemoteKind::Tiered || topic_has(image, id, TIERED))
@@ -241,7 +241,7 @@ fn upload(image: &ClusterImage, pack: PackId, upload: Upload, now_ms: WallMillis
     let open = log.is_none().then_some(TierRecord::Open { id, start, opened_ms: now_ms });
     let adopt = (completes && id.0 == RemoteKind::Draft).then_some(TierRecord::Adopt { id: id.1 });
     let records = open.into_iter().chain([TierRecord::Append { id, runs }]).chain(adopt);
-    (is_led(image, id, leader_epoch) && follows && is_sound).then(|| records.collect())
+    (is_current_leader(image, id, leader_epoch) && follows && is_sound).then(|| records.collect())
 }
 
 fn rewrite(image: &ClusterImage, pack: PackId, RunRewrite { id, sources, run }: RunRewrite) -> Option<Vec<TierRecord>> {
@@ -268,7 +268,7 @@ fn change_log(
         (LogChange::Remove, Some(_)) if id.0 != RemoteKind::Tiered => TierRecord::Remove { id },
         _ => return None,
     };
-    is_led(image, id, epoch).then(|| vec![record])
+    is_current_leader(image, id, epoch).then(|| vec![record])
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 //! Invariant: no configuration change drops records that exist only in tiered storage, unless
 //! `remote.log.delete.on.disable` allows it.
 
-use crate::controller::rules::Rules;
+use crate::controller::rules::ControllerRules;
 use crate::gate::capabilities::flag;
 use crate::gate::features::TIERED;
 use ottla_base::error::{ApiError, ErrorCode};
@@ -27,7 +27,12 @@ const INHERITED: [&str; 7] = [
 
 /// Checks the topic-level settings that a topic will have. The rules know only the static defaults, so a tiered topic
 /// is checked with the cluster's dynamic defaults, and with those of each broker that has its own.
-pub(super) fn check_topic(image: &ClusterImage, rules: &Rules, name: &str, own: &SettingMap) -> Result<(), ApiError> {
+pub(super) fn check_topic(
+    image: &ClusterImage,
+    rules: &ControllerRules,
+    name: &str,
+    own: &SettingMap,
+) -> Result<(), ApiError> {
     if !is_on(own, TIERED) {
         return rules.check(ResourceKind::Topic, name, own);
     }
@@ -35,12 +40,12 @@ pub(super) fn check_topic(image: &ClusterImage, rules: &Rules, name: &str, own: 
     let brokers = image.settings.names(ResourceKind::Broker).filter(|broker| !broker.is_empty());
     [""].into_iter().chain(brokers).try_for_each(|broker| {
         let of_broker = image.settings.of(ResourceKind::Broker, broker);
-        rules.check(ResourceKind::Topic, name, &inheriting(own, [&of_broker, &of_cluster]))
+        rules.check(ResourceKind::Topic, name, &with_defaults(own, [&of_broker, &of_cluster]))
     })
 }
 
 /// Rejects disabling tiering if that would lose records that the user has not asked to delete.
-pub(super) fn check_turning_off(
+pub(super) fn check_disabling(
     image: &ClusterImage,
     name: &str,
     current: &SettingMap,
@@ -69,7 +74,7 @@ pub(super) fn check_turning_off(
 /// Rejects a default for `broker`, or for all brokers, under which a tiered topic would be compacted.
 pub(super) fn check_default_policy(
     image: &ClusterImage,
-    rules: &Rules,
+    rules: &ControllerRules,
     broker: &str,
     current: &SettingMap,
     next: &SettingMap,
@@ -99,7 +104,7 @@ pub(super) fn check_default_policy(
 }
 
 /// Returns a topic's own settings, with each missing one taken from the first of `defaults` that has it.
-fn inheriting(own: &SettingMap, defaults: [&SettingMap; 2]) -> SettingMap {
+fn with_defaults(own: &SettingMap, defaults: [&SettingMap; 2]) -> SettingMap {
     let mut all = own.clone();
     for key in INHERITED.into_iter().filter(|key| !own.contains_key(*key)) {
         let Some(text) = defaults.iter().find_map(|settings| settings.get(&format!("log.{key}"))) else { continue };

@@ -5,17 +5,17 @@ use std::collections::BTreeMap;
 
 use crate::controller::delay_checks::check_delay_settings;
 use crate::controller::mirrored::on_deletion;
-use crate::controller::partitions::{MutationQuota, bad_assignment, check_assignment, check_count, new_partition};
+use crate::controller::partitions::{MutationQuota, check_assignment, check_count, invalid_assignment, new_partition};
 use crate::controller::placement;
 use crate::controller::policy_checks;
 use crate::controller::round::{ControllerRequest, Round};
-use crate::controller::rules::{Rules, TopicDefaults};
+use crate::controller::rules::{ControllerRules, TopicDefaults};
 use crate::controller::tiered_settings;
 use crate::controller::topic_encryption;
 use crate::gate::capabilities::{Capability, ReplicaRequirements, follows_root_key};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, PartitionIndex, TopicId, TopicName, check_topic_name};
-use ottla_config::topic_policies::TopicOutline;
+use ottla_config::topic_policies::TopicPolicyInput;
 use ottla_image::ClusterImage;
 use ottla_image::record::MetadataRecord;
 use ottla_image::settings::ResourceKind;
@@ -126,7 +126,7 @@ pub fn create(
     } else {
         placed_replicas(image, topic, &required, seed, rules.topic_defaults)?
     };
-    required.check(image, replicas.iter().flatten().copied()).map_err(bad_assignment)?;
+    required.check(image, replicas.iter().flatten().copied()).map_err(invalid_assignment)?;
     let created = CreatedTopic {
         id,
         name: topic.name.as_str().into(),
@@ -147,7 +147,7 @@ pub fn create(
     let partitions = created.partitions as usize;
     let replication_factor = created.replication_factor as usize;
     check_delay_settings(image, &topic.name, partitions, &Default::default(), &configs)?;
-    let outline = TopicOutline { partitions, replication_factor, settings: configs };
+    let outline = TopicPolicyInput { partitions, replication_factor, settings: configs };
     policy_checks::check_creation(round, &topic.name, outline)?;
     Ok((records, created))
 }
@@ -171,7 +171,7 @@ fn check_new_name(image: &ClusterImage, name: &str) -> Result<(), ApiError> {
 fn checked_configs(
     image: &ClusterImage,
     topic: &NewTopic,
-    rules: &Rules,
+    rules: &ControllerRules,
 ) -> Result<BTreeMap<String, String>, ApiError> {
     let absent: Vec<&str> =
         topic.configs.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| key.as_str()).collect();
@@ -233,14 +233,16 @@ fn assigned_replicas(image: &ClusterImage, topic: &NewTopic) -> Result<Vec<Vec<B
     let mut factor = None;
     for (index, replicas) in &topic.assignments {
         if by_index.contains_key(index) {
-            return Err(bad_assignment(format!("Found multiple manual partition assignments for partition {index}")));
+            return Err(invalid_assignment(format!(
+                "Found multiple manual partition assignments for partition {index}"
+            )));
         }
         check_assignment(image, replicas, factor)?;
         factor = Some(replicas.len());
         by_index.insert(*index, replicas.clone());
     }
     if by_index.keys().copied().ne(0..by_index.len() as PartitionIndex) {
-        return Err(bad_assignment("partitions should be a consecutive 0-based integer sequence".into()));
+        return Err(invalid_assignment("partitions should be a consecutive 0-based integer sequence".into()));
     }
     Ok(by_index.into_values().collect())
 }

@@ -17,7 +17,7 @@ use crate::controller::topic_encryption;
 use crate::controller_connections::ControllerConnection;
 use crate::gate::levels::{declared_level, finalized_level, voter_level_record, voter_levels};
 use crate::quorum::raft_node::RaftNode;
-use ottla_admin::framing::INQUIRING_SOFTWARE;
+use ottla_admin::framing::ADMIN_SOFTWARE_NAME;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
 use ottla_peer::Peer;
@@ -79,7 +79,7 @@ pub async fn poll(tasks: ControllerTasks, quorum: RaftNode) {
 /// The features that another controller supports.
 pub async fn supported_by(peer: &Peer, timeout: Duration) -> Result<FeatureRanges, String> {
     let request = ApiVersionsRequest::default()
-        .with_client_software_name(StrBytes::from_static_str(INQUIRING_SOFTWARE))
+        .with_client_software_name(StrBytes::from_static_str(ADMIN_SOFTWARE_NAME))
         .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
     let response = peer.call(API_VERSIONS_VERSION, &request, timeout).await.map_err(|failed| failed.to_string())?;
     if response.error_code != 0 {

@@ -101,7 +101,7 @@ impl ReplicaRequirements {
     }
 
     /// Returns the requirements for partitions that are added to an existing topic.
-    pub fn of_growth(image: &ClusterImage, topic: &Topic) -> ReplicaRequirements {
+    pub fn of_new_partitions(image: &ClusterImage, topic: &Topic) -> ReplicaRequirements {
         let mut required = ReplicaRequirements::of_moves(image, topic, &replicas_of(topic).collect::<Vec<_>>());
         // New partitions have no records to decrypt, and a topic must be able to grow during an upgrade.
         required.0.retain(|capability| *capability != Capability::EncryptByDefault);
@@ -136,14 +136,14 @@ impl ReplicaRequirements {
     }
 
     /// The first requirement that a registered broker does not meet.
-    pub fn unmet(&self, image: &ClusterImage, id: BrokerId) -> Option<Capability> {
+    pub fn unmet_capability(&self, image: &ClusterImage, id: BrokerId) -> Option<Capability> {
         self.0.iter().copied().find(|capability| capability.is_missing(image, id))
     }
 
     /// Returns an error that names the first of `brokers` that does not meet the requirements, and the remedy.
     pub fn check(&self, image: &ClusterImage, brokers: impl IntoIterator<Item = BrokerId>) -> Result<(), String> {
-        let unmet = brokers.into_iter().find_map(|id| Some((id, self.unmet(image, id)?)));
-        unmet.map_or(Ok(()), |(id, capability)| Err(explain_missing(image, id, capability)))
+        let unmet_capability = brokers.into_iter().find_map(|id| Some((id, self.unmet_capability(image, id)?)));
+        unmet_capability.map_or(Ok(()), |(id, capability)| Err(explain_missing(image, id, capability)))
     }
 }
 

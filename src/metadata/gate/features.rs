@@ -15,7 +15,7 @@ use ottla_config::topic_policies::TOPIC_POLICIES;
 use ottla_image::record::MetadataRecord;
 use ottla_image::settings::ResourceKind;
 use ottla_image::{ClusterImage, ClusterRecord};
-use ottla_security::roles::is_collective;
+use ottla_security::roles::is_shared_principal;
 
 pub(crate) const ENCRYPT: &str = "ottla.encrypt";
 pub(crate) const TIERED: &str = "remote.storage.enable";
@@ -162,7 +162,7 @@ impl GatedFeature {
 
     /// The feature that an ACL for this principal needs.
     pub fn of_principal(principal: &str) -> Option<&'static GatedFeature> {
-        is_collective(principal).then_some(&ROLES)
+        is_shared_principal(principal).then_some(&ROLES)
     }
 
     /// True if the cluster already uses this feature. It may scan the settings of all topics, so the gate calls it only

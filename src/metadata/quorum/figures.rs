@@ -7,7 +7,7 @@ use ottla_image::{ClusterRecord, MetadataRecord};
 
 /// Quorum counters since startup.
 #[derive(Default)]
-pub struct QuorumFigures {
+pub struct QuorumMetrics {
     /// Messages to other nodes of the quorum, and the bytes of their bodies.
     pub requests: AtomicU64,
     pub bytes_out: AtomicU64,
@@ -21,7 +21,7 @@ pub struct QuorumFigures {
     pub unclean_elections: AtomicU64,
 }
 
-impl QuorumFigures {
+impl QuorumMetrics {
     pub(super) fn note_request(&self, bytes: usize) {
         self.requests.fetch_add(1, Ordering::Relaxed);
         self.bytes_out.fetch_add(bytes as u64, Ordering::Relaxed);
@@ -32,7 +32,7 @@ impl QuorumFigures {
         self.bytes_in.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
-    pub(super) fn note_commit(&self, taken: Duration, unclean_elections: u64) {
+    pub(super) fn record_commit(&self, taken: Duration, unclean_elections: u64) {
         self.unclean_elections.fetch_add(unclean_elections, Ordering::Relaxed);
         self.commits.fetch_add(1, Ordering::Relaxed);
         self.commit_micros.fetch_add(taken.as_micros() as u64, Ordering::Relaxed);

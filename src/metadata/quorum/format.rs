@@ -33,7 +33,7 @@ use ottla_peer::Address;
 
 pub const BOOTSTRAP_KEY: &[u8] = b"b";
 pub const COMMITTED_KEY: &[u8] = b"c";
-pub const FIRST_VOTERS_KEY: &[u8] = b"i";
+pub const INITIAL_VOTERS_KEY: &[u8] = b"i";
 pub const HISTORY_KEY: &[u8] = b"h";
 pub const PURGED_KEY: &[u8] = b"p";
 pub const SNAPSHOT_KEY: &[u8] = b"s";
@@ -212,14 +212,14 @@ pub fn decode_snapshot(bytes: &[u8]) -> Result<(SnapshotMeta, &[u8]), MalformedM
 }
 
 /// Encodes the initial voters of a dynamic quorum.
-pub fn encode_first_voters(voters: &BTreeMap<VoterId, Member>) -> Vec<u8> {
+pub fn encode_initial_voters(voters: &BTreeMap<VoterId, Member>) -> Vec<u8> {
     let mut out = FieldWriter::new();
     out.u8(VERSION);
     put_members(&mut out, voters);
     out.into_bytes()
 }
 
-pub fn decode_first_voters(bytes: &[u8]) -> Result<BTreeMap<VoterId, Member>, MalformedMetadata> {
+pub fn decode_initial_voters(bytes: &[u8]) -> Result<BTreeMap<VoterId, Member>, MalformedMetadata> {
     let mut fields = versioned(bytes)?;
     let voters = members(&mut fields)?;
     ended(&fields)?;

@@ -13,7 +13,7 @@ use openraft::errors::{InitializeError, RaftError};
 use tokio::time::Instant;
 
 use crate::quorum::messages::{PeerRequest, PeerResponse, PullPayload, PullRequest};
-use crate::quorum::network::{CallFailed, Founding};
+use crate::quorum::network::{BootstrapReadiness, QuorumCallError};
 use crate::quorum::raft_node::RaftNode;
 use crate::quorum::types::{Member, MemberEndpoint, VoterId};
 use ottla_base::ids::{BrokerId, KafkaUuid};
@@ -32,7 +32,7 @@ const ABSENT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long that majority waits for a voter that does not respond, because it may be hung. Well below
 /// `initial.broker.registration.timeout.ms`.
-const SILENT_TIMEOUT: Duration = Duration::from_secs(30);
+const UNRESPONSIVE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The state of another controller's log, as far as a single query shows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -54,35 +54,35 @@ impl RaftNode {
 
     /// Returns the metadata history that this node assigns to a cluster if it becomes its first controller.
     pub fn new_history(&self) -> History {
-        let is_partial = *self.sender.founding.lock() != Founding::ByAll;
+        let is_partial = *self.sender.founding.lock() != BootstrapReadiness::ByAll;
         History { id: self.env.random_uuid(), founded_ms: self.env.wall_ms(), is_partial, recoveries: Vec::new() }
     }
 
     /// Queries the other controllers once. Returns false if one of them shows that the cluster has been bootstrapped.
-    pub(super) async fn may_found_alone(&self, seeds: &[Address]) -> bool {
+    pub(super) async fn may_bootstrap_alone(&self, seeds: &[Address]) -> bool {
         let logs = if self.sender.guard.is_joining() { Vec::new() } else { self.query_all(seeds).await };
         let is_founded = self.sender.guard.is_joining() || logs.contains(&PeerLog::Founded);
         if is_founded {
-            self.join_founded().await;
+            self.join_existing().await;
         } else if logs.iter().all(|log| *log == PeerLog::Empty) {
-            *self.sender.founding.lock() = Founding::ByAll;
+            *self.sender.founding.lock() = BootstrapReadiness::ByAll;
         }
         !is_founded
     }
 
     /// Bootstraps a quorum of `members` together with the voters at `others`, unless the cluster has already been
     /// bootstrapped.
-    pub(super) async fn found_or_join(&self, members: BTreeMap<VoterId, Member>, others: Vec<Address>) {
-        match self.await_founding(&others).await {
+    pub(super) async fn bootstrap_or_join(&self, members: BTreeMap<VoterId, Member>, others: Vec<Address>) {
+        match self.await_bootstrap(&others).await {
             Some(founding) => self.found(members, founding).await,
-            None if self.has_empty_log() => self.join_founded().await,
+            None if self.has_empty_log() => self.join_existing().await,
             None => {}
         }
     }
 
     /// Bootstraps or joins the quorum as a static voter whose `directory` was formatted only by a script. It joins an
     /// existing cluster only if no other voter knows it, and casts no vote until then.
-    pub(super) async fn found_or_join_unconfirmed(
+    pub(super) async fn bootstrap_or_join_unconfirmed(
         &self,
         members: BTreeMap<VoterId, Member>,
         others: &BTreeMap<BrokerId, Address>,
@@ -94,9 +94,9 @@ impl RaftNode {
              \"any\", because each new container gets a new directory ID"
         );
         let is_unknown = async || self.is_unknown_to(others, &advice, Some(self.env.now() + ABSENT_TIMEOUT)).await;
-        match self.await_founding(&Vec::from_iter(others.values().cloned())).await {
+        match self.await_bootstrap(&Vec::from_iter(others.values().cloned())).await {
             Some(founding) => self.found(members, founding).await,
-            None if is_unknown().await => self.join_founded().await,
+            None if is_unknown().await => self.join_existing().await,
             None => return,
         }
         self.allow_votes();
@@ -105,7 +105,7 @@ impl RaftNode {
     /// Bootstraps a dynamic quorum of `controllers` once all of them have an empty log, unless the cluster has already
     /// been bootstrapped. Only the first controller defines the voters, so there is one list of directories even if a
     /// disk changes.
-    pub(super) async fn found_named_or_join(&self, controllers: BTreeMap<BrokerId, Address>) {
+    pub(super) async fn bootstrap_named_or_join(&self, controllers: BTreeMap<BrokerId, Address>) {
         let me = self.sender.me;
         let others = controllers.iter().filter(|(node, _)| node.0 != me.node);
         let others: Vec<Address> = others.map(|(_, address)| address.clone()).collect();
@@ -114,18 +114,18 @@ impl RaftNode {
         while self.has_empty_log() {
             let logs = self.query_all(&others).await;
             if logs.contains(&PeerLog::Founded) || self.sender.is_founded() {
-                return self.join_founded().await;
+                return self.join_existing().await;
             }
             if logs.iter().all(|log| *log == PeerLog::Empty) {
                 if let Some((_, first)) = first {
-                    *self.sender.founding.lock() = Founding::ByAll;
+                    *self.sender.founding.lock() = BootstrapReadiness::ByAll;
                     return self.report_directory(first).await;
                 }
                 if let Some(members) = self.with_directories(&controllers) {
                     // The others vote only after they have queried again. A rejected vote would cost an election
                     // timeout.
                     self.env.sleep(2 * REQUEST_PAUSE).await;
-                    return self.found(members, Founding::ByAll).await;
+                    return self.found(members, BootstrapReadiness::ByAll).await;
                 }
             }
             if !std::mem::replace(&mut has_said, true) {
@@ -138,7 +138,7 @@ impl RaftNode {
     /// Pulls once from the `first` controller, which thereby learns this node's directory. The regular pull loop also
     /// reaches it and makes up for a failure here, but first waits a second at each other controller.
     async fn report_directory(&self, first: &Address) {
-        let _ = self.sender.call(&self.sender.peer(first.clone()), None, &pull_at_once(), REQUEST_TIMEOUT).await;
+        let _ = self.sender.call(&self.sender.peer(first.clone()), None, &immediate_pull(), REQUEST_TIMEOUT).await;
     }
 
     /// Returns the controllers as voters, once each of them has pulled from this node and thereby reported its
@@ -155,7 +155,7 @@ impl RaftNode {
 
     /// Waits until enough of the other voters have an empty log. Returns `None` if the cluster has already been
     /// bootstrapped.
-    async fn await_founding(&self, others: &[Address]) -> Option<Founding> {
+    async fn await_bootstrap(&self, others: &[Address]) -> Option<BootstrapReadiness> {
         let mut majority_since = None;
         while self.has_empty_log() {
             let logs = if sabotage::on(sabotage::FoundedUnasked) { Vec::new() } else { self.query_all(others).await };
@@ -164,12 +164,12 @@ impl RaftNode {
             }
             let empty = logs.iter().filter(|log| **log == PeerLog::Empty).count();
             if empty == logs.len() {
-                return Some(Founding::ByAll);
+                return Some(BootstrapReadiness::ByAll);
             }
             if empty * 2 < others.len() || logs.contains(&PeerLog::Uncommitted) {
                 majority_since = None;
             } else if self.has_waited(&mut majority_since, &logs, others) {
-                return Some(Founding::ByMajority);
+                return Some(BootstrapReadiness::ByMajority);
             }
             self.env.sleep(REQUEST_PAUSE).await;
         }
@@ -178,7 +178,7 @@ impl RaftNode {
 
     /// True once a majority of empty voters has waited long enough for the rest.
     fn has_waited(&self, since: &mut Option<(Instant, Duration)>, logs: &[PeerLog], others: &[Address]) -> bool {
-        let timeout = if logs.contains(&PeerLog::Silent) { SILENT_TIMEOUT } else { ABSENT_TIMEOUT };
+        let timeout = if logs.contains(&PeerLog::Silent) { UNRESPONSIVE_TIMEOUT } else { ABSENT_TIMEOUT };
         let missing = others.iter().zip(logs).filter(|(_, log)| **log != PeerLog::Empty);
         let missing = missing.map(|(address, _)| address.to_string()).collect::<Vec<_>>().join(", ");
         // A voter that hung and now refuses connections is being restarted.
@@ -199,7 +199,7 @@ impl RaftNode {
         has_waited
     }
 
-    async fn found(&self, members: BTreeMap<VoterId, Member>, founding: Founding) {
+    async fn found(&self, members: BTreeMap<VoterId, Member>, founding: BootstrapReadiness) {
         *self.sender.founding.lock() = founding;
         match self.raft.initialize(members).await {
             // Another candidate or leader was faster, or an earlier process already initialized the log.
@@ -213,15 +213,15 @@ impl RaftNode {
         }
     }
 
-    async fn join_founded(&self) {
+    async fn join_existing(&self) {
         tracing::info!("this controller has no metadata log yet, waiting to replicate it from the quorum leader");
-        if let Err(error) = self.sender.guard.note_founded().await {
+        if let Err(error) = self.sender.guard.record_bootstrapped().await {
             self.stop_with_error(format!("cannot write to the metadata store: {error}"));
         }
     }
 
     /// Sends this node's provenance to the other controllers, so that a conflict is detected before any election.
-    pub(super) fn greet(&self, seeds: &[Address]) {
+    pub(super) fn send_provenance(&self, seeds: &[Address]) {
         let mut others = self.sender.roster.addresses();
         let own = self.sender.roster.address(&self.sender.me);
         others.extend(seeds.iter().cloned());
@@ -241,9 +241,9 @@ impl RaftNode {
     async fn query(&self, address: &Address) -> PeerLog {
         let peer = self.sender.peer(address.clone());
         let mut response = self.sender.try_call(&peer, None, &PeerRequest::Provenance, REQUEST_TIMEOUT).await;
-        if matches!(response, Err(CallFailed::UnknownRequest(_))) {
+        if matches!(response, Err(QuorumCallError::UnknownRequest(_))) {
             // An older release does not report its provenance, but does return what it has committed.
-            response = self.sender.try_call(&peer, None, &pull_at_once(), REQUEST_TIMEOUT).await;
+            response = self.sender.try_call(&peer, None, &immediate_pull(), REQUEST_TIMEOUT).await;
         }
         match response {
             Ok(PeerResponse::Provenance { provenance, .. }) if provenance.is_founded => PeerLog::Founded,
@@ -251,7 +251,7 @@ impl RaftNode {
             Ok(PeerResponse::Provenance { .. }) => PeerLog::Empty,
             Ok(PeerResponse::Pull(pulled)) if pulled.payload == PullPayload::Rounds(Vec::new()) => PeerLog::Empty,
             Ok(PeerResponse::Pull(_)) => PeerLog::Founded,
-            Err(CallFailed::NoResponse(_)) => PeerLog::Silent,
+            Err(QuorumCallError::NoResponse(_)) => PeerLog::Silent,
             Ok(_) | Err(_) => PeerLog::Absent,
         }
     }
@@ -300,6 +300,6 @@ impl RaftNode {
 }
 
 /// Builds a request for everything that a controller has committed, without waiting for more.
-fn pull_at_once() -> PeerRequest {
+fn immediate_pull() -> PeerRequest {
     PeerRequest::Pull(PullRequest { index: ImageIndex::default(), next_entry: 0, wait_ms: 0 })
 }

@@ -14,9 +14,9 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::quorum::format::{self, HistoryRow};
-use crate::quorum::provenance::{Exclusion, Meeting, Provenance};
+use crate::quorum::provenance::{Exclusion, Provenance, ProvenanceConflict};
 use crate::quorum::published::Published;
-use crate::quorum::roster::Roster;
+use crate::quorum::roster::QuorumMembers;
 use crate::quorum::settings::StartError;
 use ottla_base::env::Env;
 use ottla_base::ids::BrokerId;
@@ -24,13 +24,13 @@ use ottla_base::meta_store::MetaStore;
 use ottla_image::history::History;
 
 /// The maximum number of nodes with other histories that are remembered.
-const STRANGERS_MAX: usize = 64;
+const FOREIGN_NODES_MAX: usize = 64;
 
 /// How long a node without a quorum keeps responding to the others, which may have to stop because of it.
-const LAST_RESPONSES: Duration = Duration::from_secs(2);
+const STOP_GRACE_PERIOD: Duration = Duration::from_secs(2);
 
-const REJOIN: &str = "run `ottla recover --rejoin` on this node. That command moves the node's metadata to a backup \
-    and keeps its partition data";
+const REJOIN_ADVICE: &str = "run `ottla recover --rejoin` on this node. That command moves the node's metadata to a \
+    backup and keeps its partition data";
 
 /// What this node knows of its own history and of the other nodes'.
 pub struct HistoryGuard {
@@ -38,14 +38,14 @@ pub struct HistoryGuard {
     node: i32,
     store: Arc<dyn MetaStore>,
     published: Arc<Published>,
-    roster: Arc<Roster>,
+    roster: Arc<QuorumMembers>,
     /// The number of controllers in the settings.
     seeds: usize,
     row: Mutex<HistoryRow>,
     /// Held while the row is written.
     writing: tokio::sync::Mutex<()>,
     /// True once another voter has shown that the cluster has been bootstrapped.
-    has_seen_founding: AtomicBool,
+    has_seen_bootstrap: AtomicBool,
     /// The nodes with other histories that have already been logged.
     reported: Mutex<BTreeSet<i32>>,
     /// Voters that have another history.
@@ -54,19 +54,19 @@ pub struct HistoryGuard {
 }
 
 /// The arguments for opening a history guard.
-pub struct GuardParts {
+pub struct HistoryGuardOptions {
     pub node: BrokerId,
     pub store: Arc<dyn MetaStore>,
     pub published: Arc<Published>,
-    pub roster: Arc<Roster>,
+    pub roster: Arc<QuorumMembers>,
     /// The number of controllers in the settings.
     pub seeds: usize,
 }
 
 impl HistoryGuard {
     /// Reads the stored history, and fails if this node is excluded. Blocks on disk I/O.
-    pub fn open(env: &Env, parts: GuardParts) -> Result<Arc<HistoryGuard>, StartError> {
-        let GuardParts { node, store, published, roster, seeds } = parts;
+    pub fn open(env: &Env, parts: HistoryGuardOptions) -> Result<Arc<HistoryGuard>, StartError> {
+        let HistoryGuardOptions { node, store, published, roster, seeds } = parts;
         let row = store.get(format::HISTORY_KEY)?.map(|row| format::decode_history(&row));
         let row = row.transpose().map_err(io::Error::from)?.unwrap_or_default();
         if let Some(why) = row.exclusion {
@@ -81,7 +81,7 @@ impl HistoryGuard {
             seeds,
             row: Mutex::new(row),
             writing: tokio::sync::Mutex::new(()),
-            has_seen_founding: AtomicBool::new(false),
+            has_seen_bootstrap: AtomicBool::new(false),
             reported: Mutex::default(),
             lost_voters: Arc::default(),
             end_reason: watch::Sender::new(None),
@@ -94,7 +94,7 @@ impl HistoryGuard {
         let has_log = self.published.has_log();
         let row = self.row.lock();
         let history = History::of(&self.published.image()).or_else(|| row.history.clone());
-        let is_founded = history.is_some() || row.is_founded || self.has_seen_founding.load(Ordering::Acquire);
+        let is_founded = history.is_some() || row.is_founded || self.has_seen_bootstrap.load(Ordering::Acquire);
         Provenance { node: self.node, history, has_log, is_founded }
     }
 
@@ -105,18 +105,18 @@ impl HistoryGuard {
 
     /// Records the provenance that a voter has reported. Once the cluster is bootstrapped, this node does not help to
     /// elect a candidate with an empty log.
-    pub fn note_voter(&self, voter: &Provenance) {
-        self.has_seen_founding.fetch_or(voter.is_founded, Ordering::AcqRel);
+    pub fn record_voter(&self, voter: &Provenance) {
+        self.has_seen_bootstrap.fetch_or(voter.is_founded, Ordering::AcqRel);
     }
 
     /// Durably records that the cluster has been bootstrapped.
-    pub async fn note_founded(&self) -> io::Result<()> {
+    pub async fn record_bootstrapped(&self) -> io::Result<()> {
         self.write(|row| row.is_founded = true).await
     }
 
     /// Durably records the history of an image that is about to be published. Rejects a conflicting history, because a
     /// controller compares histories when a pull arrives, and may not have one until later.
-    pub async fn note_pulled(&self, history: Option<History>) -> io::Result<()> {
+    pub async fn record_pulled(&self, history: Option<History>) -> io::Result<()> {
         let own = self.provenance();
         if own.conflicts_with(&Provenance { history: history.clone(), has_log: true, ..Provenance::default() }) {
             return Err(io::Error::other("the fetched metadata has diverged from this node's metadata"));
@@ -153,9 +153,9 @@ impl HistoryGuard {
         // other record, not even the broker's unfencing, proves nothing.
         let image = self.published.image();
         let broker = image.brokers.by_id(BrokerId(other.node));
-        let has_taken_part = has_voted || broker.is_some_and(|broker| broker.epoch + 1 < image.index.next_offset);
+        let has_participated = has_voted || broker.is_some_and(|broker| broker.epoch + 1 < image.index.next_offset);
         let voters = members.keys().map(|voter| voter.node).collect();
-        let meeting = Meeting { own, other, has_responded, voters, has_taken_part };
+        let meeting = ProvenanceConflict { own, other, has_responded, voters, has_participated };
         self.report(&meeting);
         if let Some(exclusion) = meeting.exclusion() {
             let why = explain(exclusion, other.node);
@@ -163,15 +163,17 @@ impl HistoryGuard {
                 tracing::error!(%error, "this node must leave the quorum, but cannot save that state to disk");
             }
             self.end_reason.send_replace(Some(why));
-        } else if other.node != self.node && meeting.costs_a_voter() {
-            self.lose_voter(other.node, if members.is_empty() { self.seeds } else { members.len() });
+        } else if other.node != self.node && meeting.loses_voter() {
+            self.record_lost_voter(other.node, if members.is_empty() { self.seeds } else { members.len() });
         }
         false
     }
 
-    fn report(&self, meeting: &Meeting<'_>) {
+    fn report(&self, meeting: &ProvenanceConflict<'_>) {
         let mut reported = self.reported.lock();
-        let Some(theirs) = meeting.other.history.as_ref().filter(|_| reported.len() < STRANGERS_MAX) else { return };
+        let Some(theirs) = meeting.other.history.as_ref().filter(|_| reported.len() < FOREIGN_NODES_MAX) else {
+            return;
+        };
         if reported.insert(meeting.other.node) {
             tracing::error!(
                 node = meeting.other.node,
@@ -184,20 +186,20 @@ impl HistoryGuard {
     }
 
     /// Records that a voter has another history, and stops this node if the remaining voters are not a majority.
-    fn lose_voter(&self, node: i32, voters: usize) {
+    fn record_lost_voter(&self, node: i32, voters: usize) {
         let mut lost = self.lost_voters.lock();
         if lost.insert(node) && lost.len() * 2 >= voters {
             let why = format!(
                 "cannot form a quorum: controllers {lost:?} have a different metadata history (their logs have \
                  diverged from this node's). To keep this node's metadata, choose one controller that has the same \
                  metadata, stop all other controllers, and run `ottla recover` on the chosen one. To discard this \
-                 node's metadata, {REJOIN}"
+                 node's metadata, {REJOIN_ADVICE}"
             );
             let env = self.env.clone();
             let lost = self.lost_voters.clone();
             let end_reason = self.end_reason.clone();
             self.env.spawn(async move {
-                env.sleep(LAST_RESPONSES).await;
+                env.sleep(STOP_GRACE_PERIOD).await;
                 // The conflicting messages may have come from a copy that used a voter's id.
                 if lost.lock().len() * 2 >= voters {
                     end_reason.send_replace(Some(why));
@@ -219,12 +221,12 @@ fn explain(exclusion: Exclusion, node: i32) -> String {
     match exclusion {
         Exclusion::Superseded => format!(
             "controller {node} has a different metadata history: that controller belongs to a new quorum created by \
-             `ottla recover`, and this node still has the old metadata log. To join the new quorum, {REJOIN}"
+             `ottla recover`, and this node still has the old metadata log. To join the new quorum, {REJOIN_ADVICE}"
         ),
         Exclusion::FoundedInError => format!(
             "controller {node} has a different metadata history: this node and others bootstrapped a new, empty \
              cluster while that controller was unavailable. To discard the original cluster and keep the new one, run \
-             `ottla recover` on this node. To return to the original cluster, {REJOIN}"
+             `ottla recover` on this node. To return to the original cluster, {REJOIN_ADVICE}"
         ),
     }
 }

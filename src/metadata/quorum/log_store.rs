@@ -169,7 +169,7 @@ mod tests {
     use openraft_rt_tokio::TokioRuntime;
 
     use super::*;
-    use crate::quorum::roster::Roster;
+    use crate::quorum::roster::QuorumMembers;
     use crate::quorum::state_machine::StateMachine;
     use crate::quorum::types::VoterId;
     use crate::tests::fixtures::simulated;
@@ -183,7 +183,7 @@ mod tests {
             let store = MemoryStore::new();
             let writer = StoreWriter::start(&env, store.clone());
             let log = LogStore::open(&*store, writer.clone()).unwrap();
-            let roster = Arc::new(Roster::open(BTreeMap::new(), &*store, writer.clone()).unwrap());
+            let roster = Arc::new(QuorumMembers::open(BTreeMap::new(), &*store, writer.clone()).unwrap());
             Ok(((), log, StateMachine::open(&env, store, writer, roster).unwrap()))
         }
     }

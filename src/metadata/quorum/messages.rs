@@ -39,10 +39,10 @@ mod kind {
     pub const PULL: u8 = 6;
     pub const KNOWS_SENDER: u8 = 7;
     pub const CHANGE: u8 = 8;
-    pub const OF_SENDER: u8 = 9;
+    pub const WITH_PROVENANCE: u8 = 9;
     pub const PROVENANCE: u8 = 10;
-    pub const PULL_IN_PIECES: u8 = 11;
-    pub const PIECE: u8 = 12;
+    pub const PULL_CHUNKED: u8 = 11;
+    pub const CHUNK: u8 = 12;
 }
 
 /// The sender and the recipient of a request.
@@ -63,7 +63,7 @@ pub enum PeerRequest {
     Append(AppendEntriesRequest<QuorumTypes>),
     Vote(VoteRequest<QuorumTypes>),
     PreVote(VoteRequest<QuorumTypes>),
-    Snapshot(SnapshotPart),
+    Snapshot(SnapshotChunk),
     Transfer(TransferLeaderRequest<QuorumTypes>),
     Pull(PullRequest),
     /// A pull from an observer that understands [`PullPayload::Pieces`].
@@ -86,7 +86,7 @@ pub enum PeerRequest {
 
 /// A chunk of a snapshot.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct SnapshotPart {
+pub struct SnapshotChunk {
     /// The vote of the leader that sends the snapshot.
     pub vote: Vote,
     pub meta: SnapshotMeta,
@@ -165,7 +165,7 @@ pub fn encode_request(envelope: &Envelope, request: &PeerRequest) -> Bytes {
     format::put_voter(&mut out, &envelope.from);
     out.optional(envelope.to.as_ref(), format::put_voter);
     if let Some(provenance) = &envelope.provenance {
-        out.u8(kind::OF_SENDER);
+        out.u8(kind::WITH_PROVENANCE);
         put_provenance(&mut out, provenance);
     }
     match request {
@@ -178,11 +178,11 @@ pub fn encode_request(envelope: &Envelope, request: &PeerRequest) -> Bytes {
         }
         PeerRequest::Vote(vote) => {
             out.u8(kind::VOTE);
-            put_candidacy(&mut out, vote);
+            put_vote_request(&mut out, vote);
         }
         PeerRequest::PreVote(vote) => {
             out.u8(kind::PRE_VOTE);
-            put_candidacy(&mut out, vote);
+            put_vote_request(&mut out, vote);
         }
         PeerRequest::Snapshot(part) => {
             out.u8(kind::SNAPSHOT);
@@ -199,9 +199,9 @@ pub fn encode_request(envelope: &Envelope, request: &PeerRequest) -> Bytes {
             out.optional(transfer.last_log_id(), format::put_log_id);
         }
         PeerRequest::Pull(pull) => put_pull(&mut out, kind::PULL, pull),
-        PeerRequest::PullInPieces(pull) => put_pull(&mut out, kind::PULL_IN_PIECES, pull),
+        PeerRequest::PullInPieces(pull) => put_pull(&mut out, kind::PULL_CHUNKED, pull),
         PeerRequest::Piece { end, at } => {
-            out.u8(kind::PIECE);
+            out.u8(kind::CHUNK);
             out.i64(*end);
             out.u64(*at);
         }
@@ -228,7 +228,7 @@ pub fn decode_request(body: &Bytes) -> Result<(Envelope, PeerRequest), Malformed
     let from = format::voter(&mut fields)?;
     let to = fields.optional(format::voter)?;
     let (provenance, kind) = match fields.u8()? {
-        kind::OF_SENDER => (Some(provenance(&mut fields)?), fields.u8()?),
+        kind::WITH_PROVENANCE => (Some(provenance(&mut fields)?), fields.u8()?),
         kind => (None, kind),
     };
     let request = match kind {
@@ -239,14 +239,14 @@ pub fn decode_request(body: &Bytes) -> Result<(Envelope, PeerRequest), Malformed
             let entries = fields.list(ENTRY_BYTES_MIN, |fields| format::decode_entry(fields.bytes()?))?;
             PeerRequest::Append(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit })
         }
-        kind::VOTE => PeerRequest::Vote(candidacy(&mut fields)?),
-        kind::PRE_VOTE => PeerRequest::PreVote(candidacy(&mut fields)?),
+        kind::VOTE => PeerRequest::Vote(read_vote_request(&mut fields)?),
+        kind::PRE_VOTE => PeerRequest::PreVote(read_vote_request(&mut fields)?),
         kind::SNAPSHOT => {
             let vote = vote(&mut fields)?;
             let meta = format::snapshot_meta(&mut fields, format::voter_and_member)?;
             let total_bytes = fields.u64()?;
             let at = fields.u64()?;
-            PeerRequest::Snapshot(SnapshotPart { vote, meta, total_bytes, at, bytes: body.slice_ref(fields.rest()) })
+            PeerRequest::Snapshot(SnapshotChunk { vote, meta, total_bytes, at, bytes: body.slice_ref(fields.rest()) })
         }
         kind::TRANSFER => {
             let vote = vote(&mut fields)?;
@@ -254,8 +254,8 @@ pub fn decode_request(body: &Bytes) -> Result<(Envelope, PeerRequest), Malformed
             PeerRequest::Transfer(TransferLeaderRequest::new(vote, to, fields.optional(format::log_id)?))
         }
         kind::PULL => PeerRequest::Pull(pull(&mut fields)?),
-        kind::PULL_IN_PIECES => PeerRequest::PullInPieces(pull(&mut fields)?),
-        kind::PIECE => PeerRequest::Piece { end: fields.i64()?, at: fields.u64()? },
+        kind::PULL_CHUNKED => PeerRequest::PullInPieces(pull(&mut fields)?),
+        kind::CHUNK => PeerRequest::Piece { end: fields.i64()?, at: fields.u64()? },
         kind::KNOWS_SENDER => PeerRequest::KnowsSender,
         kind::PROVENANCE => PeerRequest::Provenance,
         kind::CHANGE => {
@@ -290,7 +290,7 @@ fn put_response(out: &mut FieldWriter, response: &PeerResponse) {
     match response {
         PeerResponse::Append(append) => {
             out.u8(kind::APPEND);
-            put_appended(out, append);
+            put_append_response(out, append);
         }
         PeerResponse::Vote(VoteResponse { vote, vote_granted, last_log_id }) => {
             out.u8(kind::VOTE);
@@ -331,7 +331,7 @@ fn put_response(out: &mut FieldWriter, response: &PeerResponse) {
             }
         }
         PeerResponse::Piece(bytes) => {
-            out.u8(kind::PIECE);
+            out.u8(kind::CHUNK);
             out.rest(bytes);
         }
         PeerResponse::KnowsSender(is_known) => {
@@ -351,7 +351,7 @@ fn put_response(out: &mut FieldWriter, response: &PeerResponse) {
     }
 }
 
-fn put_appended(out: &mut FieldWriter, append: &AppendEntriesResponse<QuorumTypes>) {
+fn put_append_response(out: &mut FieldWriter, append: &AppendEntriesResponse<QuorumTypes>) {
     match append {
         AppendEntriesResponse::Success => out.u8(0),
         AppendEntriesResponse::PartialSuccess(last) => {
@@ -400,7 +400,7 @@ pub fn decode_response(body: &Bytes) -> Result<Result<PeerResponse, String>, Mal
             };
             PeerResponse::Pull(PullResponse { leader, voters, next_entry, payload })
         }
-        kind::PIECE => PeerResponse::Piece(body.slice_ref(fields.rest())),
+        kind::CHUNK => PeerResponse::Piece(body.slice_ref(fields.rest())),
         kind::KNOWS_SENDER => PeerResponse::KnowsSender(fields.bool()?),
         kind::PROVENANCE => {
             PeerResponse::Provenance { provenance: provenance(&mut fields)?, has_entries: fields.bool()? }
@@ -447,13 +447,13 @@ fn vote(fields: &mut FieldReader<'_>) -> Result<Vote, MalformedMetadata> {
     Ok(Vote { leader_id: format::leader(fields)?, committed: fields.bool()? })
 }
 
-fn put_candidacy(out: &mut FieldWriter, request: &VoteRequest<QuorumTypes>) {
+fn put_vote_request(out: &mut FieldWriter, request: &VoteRequest<QuorumTypes>) {
     put_vote(out, &request.vote);
     out.optional(request.last_log_id.as_ref(), format::put_log_id);
     out.bool(request.leadership_transfer);
 }
 
-fn candidacy(fields: &mut FieldReader<'_>) -> Result<VoteRequest<QuorumTypes>, MalformedMetadata> {
+fn read_vote_request(fields: &mut FieldReader<'_>) -> Result<VoteRequest<QuorumTypes>, MalformedMetadata> {
     let vote = vote(fields)?;
     let last_log_id: Option<LogId> = fields.optional(format::log_id)?;
     Ok(VoteRequest { vote, last_log_id, leadership_transfer: fields.bool()? })
@@ -507,7 +507,7 @@ mod tests {
             PeerRequest::Vote(candidacy.clone()),
             PeerRequest::PreVote(candidacy),
             PeerRequest::Provenance,
-            PeerRequest::Snapshot(SnapshotPart { vote, meta, total_bytes: 100, at: 5, bytes }),
+            PeerRequest::Snapshot(SnapshotChunk { vote, meta, total_bytes: 100, at: 5, bytes }),
             PeerRequest::Transfer(TransferLeaderRequest::new(vote, voter(2), Some(id))),
             PeerRequest::Pull(PullRequest { index: ImageIndex::default(), next_entry: 9, wait_ms: 500 }),
             PeerRequest::KnowsSender,

@@ -20,14 +20,14 @@ use openraft::raft::{
 use parking_lot::Mutex;
 
 use crate::quorum::history_guard::HistoryGuard;
-use crate::quorum::messages::{self, Envelope, PeerRequest, PeerResponse, SnapshotPart};
+use crate::quorum::messages::{self, Envelope, PeerRequest, PeerResponse, SnapshotChunk};
 use crate::quorum::published::Published;
-use crate::quorum::roster::Roster;
+use crate::quorum::roster::QuorumMembers;
 use crate::quorum::types::{Member, QuorumTypes, RaftSnapshot, Vote, VoterId};
 use ottla_base::env::Env;
 use ottla_base::ids::KafkaUuid;
 use ottla_base::sabotage;
-use ottla_peer::{Address, Connector, Peer, PeerFailed};
+use ottla_peer::{Address, Connector, Peer, PeerRequestError};
 use ottla_wire::PRIVATE_API;
 
 /// The timeout for an append with entries, for which the receiver syncs its disk.
@@ -37,7 +37,7 @@ const APPEND_TIMEOUT: Duration = Duration::from_secs(2);
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The size of one snapshot chunk in bytes.
-const SNAPSHOT_PART_BYTES: usize = 1 << 20;
+const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
 
 /// Sends this node's quorum messages.
 #[derive(Clone)]
@@ -48,14 +48,14 @@ pub struct Sender {
     /// The configured cluster id; zero if none is configured.
     pub cluster_id: KafkaUuid,
     pub published: Arc<Published>,
-    pub roster: Arc<Roster>,
+    pub roster: Arc<QuorumMembers>,
     pub guard: Arc<HistoryGuard>,
-    pub founding: Arc<Mutex<Founding>>,
+    pub founding: Arc<Mutex<BootstrapReadiness>>,
 }
 
 /// How many voters have reported to this node that their logs are empty.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Founding {
+pub enum BootstrapReadiness {
     #[default]
     TooFew,
     ByMajority,
@@ -63,7 +63,7 @@ pub enum Founding {
 }
 
 /// Why a request was not served, with a message for the log.
-pub enum CallFailed {
+pub enum QuorumCallError {
     /// The other node has neither responded nor refused the connection.
     NoResponse(String),
     /// The other node runs a release that does not know the request.
@@ -92,7 +92,11 @@ impl Sender {
         timeout: Duration,
     ) -> Result<PeerResponse, String> {
         let response = self.try_call(peer, to, request, timeout).await;
-        response.map_err(|(CallFailed::NoResponse(why) | CallFailed::UnknownRequest(why) | CallFailed::Other(why))| why)
+        response.map_err(
+            |(QuorumCallError::NoResponse(why)
+             | QuorumCallError::UnknownRequest(why)
+             | QuorumCallError::Other(why))| why,
+        )
     }
 
     /// Like [`Sender::call`], for callers that distinguish between failures. A response from a node with another
@@ -103,11 +107,11 @@ impl Sender {
         to: Option<VoterId>,
         request: &PeerRequest,
         timeout: Duration,
-    ) -> Result<PeerResponse, CallFailed> {
+    ) -> Result<PeerResponse, QuorumCallError> {
         let provenance = Some(self.guard.provenance()).filter(|_| !sabotage::on(sabotage::HistoryUnchecked));
         let envelope = Envelope { cluster_id: self.cluster_id(), from: self.me, to, provenance };
         let response = match self.exchange(peer, &envelope, request, timeout).await {
-            Err(CallFailed::UnknownRequest(_)) if !matches!(request, PeerRequest::Provenance) => {
+            Err(QuorumCallError::UnknownRequest(_)) if !matches!(request, PeerRequest::Provenance) => {
                 self.exchange(peer, &Envelope { provenance: None, ..envelope }, request, timeout).await?
             }
             response => response?,
@@ -116,7 +120,7 @@ impl Sender {
             && !sabotage::on(sabotage::HistoryUnchecked)
             && !self.guard.admits(provenance, true).await
         {
-            return Err(CallFailed::Other(format!(
+            return Err(QuorumCallError::Other(format!(
                 "{}: response ignored: the node has a different metadata history (its \
                  metadata log has diverged from the local log)",
                 peer.address()
@@ -133,7 +137,7 @@ impl Sender {
     /// Rejects a candidate with an empty log, whether it is this node or another, unless the cluster is new.
     pub fn check_candidate(&self, request: &VoteRequest<QuorumTypes>) -> Result<(), String> {
         let is_empty = request.last_log_id.is_none_or(|last| last.index == 0);
-        if is_empty && (self.is_founded() || *self.founding.lock() == Founding::TooFew) {
+        if is_empty && (self.is_founded() || *self.founding.lock() == BootstrapReadiness::TooFew) {
             return Err(format!(
                 "{} will not vote for a candidate with an empty log: electing such a candidate could overwrite \
                  existing cluster metadata",
@@ -149,21 +153,21 @@ impl Sender {
         envelope: &Envelope,
         request: &PeerRequest,
         timeout: Duration,
-    ) -> Result<PeerResponse, CallFailed> {
+    ) -> Result<PeerResponse, QuorumCallError> {
         let body = messages::encode_request(envelope, request);
         self.published.figures.note_request(body.len());
         let response = peer.call_raw(PRIVATE_API, 0, body, timeout).await.map_err(|failed| match failed {
-            PeerFailed::NotSent(why) => CallFailed::Other(why),
-            PeerFailed::Unanswered(why) => CallFailed::NoResponse(why),
+            PeerRequestError::NotSent(why) => QuorumCallError::Other(why),
+            PeerRequestError::Unanswered(why) => QuorumCallError::NoResponse(why),
         })?;
         self.published.figures.note_response(response.len());
         match messages::decode_response(&response) {
             Ok(Ok(response)) => Ok(response),
             Ok(Err(why)) if why.contains(messages::UNKNOWN_REQUEST) => {
-                Err(CallFailed::UnknownRequest(format!("{}: {why}", peer.address())))
+                Err(QuorumCallError::UnknownRequest(format!("{}: {why}", peer.address())))
             }
-            Ok(Err(why)) => Err(CallFailed::Other(format!("{}: {why}", peer.address()))),
-            Err(malformed) => Err(CallFailed::Other(format!("{}: {malformed}", peer.address()))),
+            Ok(Err(why)) => Err(QuorumCallError::Other(format!("{}: {why}", peer.address()))),
+            Err(malformed) => Err(QuorumCallError::Other(format!("{}: {malformed}", peer.address()))),
         }
     }
 }
@@ -226,8 +230,8 @@ impl MemberConnection {
         let mut rest = snapshot.snapshot;
         loop {
             let at = total_bytes - rest.len() as u64;
-            let bytes = rest.split_to(rest.len().min(SNAPSHOT_PART_BYTES));
-            let part = SnapshotPart { vote, meta: snapshot.meta.clone(), total_bytes, at, bytes };
+            let bytes = rest.split_to(rest.len().min(SNAPSHOT_CHUNK_BYTES));
+            let part = SnapshotChunk { vote, meta: snapshot.meta.clone(), total_bytes, at, bytes };
             let response = self.call(PeerRequest::Snapshot(part), SNAPSHOT_TIMEOUT).await?;
             let PeerResponse::Snapshot(theirs) = response else { return Err(self.mismatch()) };
             if rest.is_empty() || theirs > vote {

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use crate::quorum::history_guard::{GuardParts, HistoryGuard};
+use crate::quorum::history_guard::{HistoryGuard, HistoryGuardOptions};
 use crate::quorum::network::Sender;
 use crate::quorum::published::Published;
 use crate::quorum::pull::{LeaderHint, Puller};
-use crate::quorum::roster::Roster;
+use crate::quorum::roster::QuorumMembers;
 use crate::quorum::settings::{QuorumSettings, StartError};
 use crate::quorum::types::VoterId;
-use ottla_base::env::spawn_vital;
+use ottla_base::env::spawn_critical;
 use ottla_base::ids::{BrokerId, KafkaUuid};
 use ottla_base::meta_store::MetaStore;
 use ottla_image::ClusterImage;
@@ -35,8 +35,8 @@ impl Observer {
         let env = connector.env().clone();
         let seeds = settings.seeds();
         let published = Published::new(ClusterImage::default(), 0, 0);
-        let roster = Arc::new(Roster::outside_quorum());
-        let parts = GuardParts {
+        let roster = Arc::new(QuorumMembers::outside_quorum());
+        let parts = HistoryGuardOptions {
             node: BrokerId(me.node),
             store,
             published: published.clone(),
@@ -55,7 +55,7 @@ impl Observer {
             founding: Arc::default(),
         };
         let leader = LeaderHint::default();
-        spawn_vital(connector.env(), "metadata fetcher", Puller::new(sender, seeds, leader.clone()).run(|| true));
+        spawn_critical(connector.env(), "metadata fetcher", Puller::new(sender, seeds, leader.clone()).run(|| true));
         Ok(Observer { published, leader, guard })
     }
 

@@ -10,7 +10,7 @@ use crate::quorum::types::VoterId;
 use ottla_base::ids::WallMillis;
 
 /// An observer is forgotten when it has not pulled for this long (`QuorumController`'s observers).
-const OBSERVER_MEMORY: Duration = Duration::from_secs(300);
+const OBSERVER_EXPIRY: Duration = Duration::from_secs(300);
 
 /// The maximum number of observers that are remembered.
 const OBSERVERS_MAX: usize = 4096;
@@ -33,7 +33,7 @@ pub struct Observers(Mutex<BTreeMap<VoterId, ObserverProgress>>);
 
 impl Observers {
     /// Notes a pull of the entries from `next_entry` on, while the log ends before `end`.
-    pub fn note_pull(&self, from: VoterId, next_entry: u64, end: u64, now_ms: WallMillis) {
+    pub fn record_pull(&self, from: VoterId, next_entry: u64, end: u64, now_ms: WallMillis) {
         let mut observers = self.0.lock();
         let caught_up_ms = match observers.get(&from) {
             _ if next_entry >= end => now_ms,
@@ -57,7 +57,7 @@ impl Observers {
 }
 
 fn is_recent(known: &ObserverProgress, now_ms: WallMillis) -> bool {
-    known.pulled_ms >= now_ms - OBSERVER_MEMORY.as_millis() as i64
+    known.pulled_ms >= now_ms - OBSERVER_EXPIRY.as_millis() as i64
 }
 
 /// When other members were last caught up, as observed by this node while it was the leader.

@@ -15,8 +15,8 @@ use ottla_base::env::Env;
 use ottla_image::{ClusterImage, ImageIndex};
 
 /// The size of one chunk in bytes. A smaller image is sent whole.
-const PIECE_BYTES: usize = 4 << 20;
-const KEPT_FOR: Duration = Duration::from_secs(20);
+const CHUNK_BYTES: usize = 4 << 20;
+const RETAINED_FOR: Duration = Duration::from_secs(20);
 
 #[derive(Default)]
 pub struct OutgoingSnapshot {
@@ -51,14 +51,14 @@ impl OutgoingSnapshot {
             this.is_wanted.store(true, Ordering::Relaxed);
             kept.unwrap_or_else(|| {
                 let encoded = EncodedImage { index: image.index, next_entry, bytes: image.encode_snapshot().into() };
-                if encoded.bytes.len() > PIECE_BYTES && this.kept.lock().replace(encoded.clone()).is_none() {
+                if encoded.bytes.len() > CHUNK_BYTES && this.kept.lock().replace(encoded.clone()).is_none() {
                     timer.spawn(this.clone().expire(timer.clone()));
                 }
                 encoded
             })
         };
         let EncodedImage { index, next_entry, bytes } = env.priority_blocking(encode).await;
-        match bytes.len() > PIECE_BYTES {
+        match bytes.len() > CHUNK_BYTES {
             true => (next_entry, PullPayload::Pieces { end: index.next_offset, total_bytes: bytes.len() as u64 }),
             false => (next_entry, PullPayload::Snapshot(bytes)),
         }
@@ -69,12 +69,12 @@ impl OutgoingSnapshot {
         self.is_wanted.store(true, Ordering::Relaxed);
         let kept = self.kept.lock().clone().filter(|it| it.index.next_offset == end && at < it.bytes.len() as u64);
         let bytes = kept.ok_or("the metadata snapshot was replaced during its transfer")?.bytes.slice(at as usize..);
-        Ok(bytes.slice(..bytes.len().min(PIECE_BYTES)))
+        Ok(bytes.slice(..bytes.len().min(CHUNK_BYTES)))
     }
 
     async fn expire(self: Arc<Self>, env: Env) {
         while self.is_wanted.swap(false, Ordering::Relaxed) {
-            env.sleep(KEPT_FOR).await;
+            env.sleep(RETAINED_FOR).await;
         }
         *self.kept.lock() = None;
     }

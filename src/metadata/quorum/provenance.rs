@@ -30,7 +30,7 @@ impl Provenance {
 }
 
 /// An exchange with a node whose provenance conflicts with this node's.
-pub struct Meeting<'a> {
+pub struct ProvenanceConflict<'a> {
     pub own: &'a History,
     pub other: &'a Provenance,
     /// True if the other node responded at an address that this node has for its quorum. A request, by contrast, may
@@ -39,7 +39,7 @@ pub struct Meeting<'a> {
     /// The node ids of the voters; none if this node has not learnt them yet.
     pub voters: BTreeSet<i32>,
     /// The other node has voted, or registered as a broker, in this node's history.
-    pub has_taken_part: bool,
+    pub has_participated: bool,
 }
 
 /// Why a node must stop serving.
@@ -51,7 +51,7 @@ pub enum Exclusion {
     FoundedInError,
 }
 
-impl Meeting<'_> {
+impl ProvenanceConflict<'_> {
     /// Returns the exclusion if this exchange alone excludes this node permanently.
     pub fn exclusion(&self) -> Option<Exclusion> {
         let own = self.own;
@@ -59,7 +59,7 @@ impl Meeting<'_> {
         if theirs.is_recovered_from(own) {
             return self.has_responded.then_some(Exclusion::Superseded);
         }
-        let was_absent = own.is_partial && own.recoveries.is_empty() && !self.has_taken_part;
+        let was_absent = own.is_partial && own.recoveries.is_empty() && !self.has_participated;
         // The clocks of new machines may be wrong, and a bootstrap that reached every voter cannot have been a mistake.
         let is_whole = !theirs.is_partial && theirs.recoveries.is_empty();
         let is_older = theirs.id != own.id && (is_whole || theirs.founded_ms < own.founded_ms);
@@ -67,7 +67,7 @@ impl Meeting<'_> {
     }
 
     /// True if the other node is lost to this node's quorum. A voter from before a recovery is not: it stops itself.
-    pub fn costs_a_voter(&self) -> bool {
+    pub fn loses_voter(&self) -> bool {
         let related = |theirs: &History| self.own.is_recovered_from(theirs) || theirs.is_recovered_from(self.own);
         let is_voter = if self.voters.is_empty() { self.has_responded } else { self.voters.contains(&self.other.node) };
         // `ottla recover` was run on two nodes, and each would wait for the other to rejoin.
@@ -91,8 +91,8 @@ mod tests {
         Provenance { node: 3, history: Some(history.clone()), has_log: true, is_founded: true }
     }
 
-    fn meeting<'a>(own: &'a History, other: &'a Provenance) -> Meeting<'a> {
-        Meeting { own, other, has_responded: true, voters: [1, 2, 3].into(), has_taken_part: false }
+    fn meeting<'a>(own: &'a History, other: &'a Provenance) -> ProvenanceConflict<'a> {
+        ProvenanceConflict { own, other, has_responded: true, voters: [1, 2, 3].into(), has_participated: false }
     }
 
     #[test]
@@ -119,11 +119,11 @@ mod tests {
         let recovered = history(1, false, &[7]);
         let copy = voter(&recovered);
         assert_eq!(meeting(&old, &copy).exclusion(), Some(Exclusion::Superseded));
-        let called = Meeting { has_responded: false, ..meeting(&old, &copy) };
-        assert_eq!((called.exclusion(), called.costs_a_voter()), (None, false));
+        let called = ProvenanceConflict { has_responded: false, ..meeting(&old, &copy) };
+        assert_eq!((called.exclusion(), called.loses_voter()), (None, false));
         let returned = voter(&old);
         let seen = meeting(&recovered, &returned);
-        assert_eq!((seen.exclusion(), seen.costs_a_voter()), (None, false));
+        assert_eq!((seen.exclusion(), seen.loses_voter()), (None, false));
     }
 
     #[test]
@@ -131,10 +131,10 @@ mod tests {
         let own = history(1, false, &[7]);
         let rival = voter(&history(1, false, &[8]));
         let old = voter(&history(1, false, &[]));
-        let only_voter = |other| Meeting { voters: [1].into(), ..meeting(&own, other) };
-        assert!(only_voter(&rival).costs_a_voter());
-        assert!(!Meeting { has_responded: false, ..only_voter(&rival) }.costs_a_voter());
-        assert!(!only_voter(&old).costs_a_voter());
+        let only_voter = |other| ProvenanceConflict { voters: [1].into(), ..meeting(&own, other) };
+        assert!(only_voter(&rival).loses_voter());
+        assert!(!ProvenanceConflict { has_responded: false, ..only_voter(&rival) }.loses_voter());
+        assert!(!only_voter(&old).loses_voter());
     }
 
     #[test]
@@ -142,14 +142,14 @@ mod tests {
         let older = voter(&history(1, false, &[]));
         let partial = history(2, true, &[]);
         assert_eq!(meeting(&partial, &older).exclusion(), Some(Exclusion::FoundedInError));
-        assert_eq!(Meeting { has_taken_part: true, ..meeting(&partial, &older) }.exclusion(), None);
+        assert_eq!(ProvenanceConflict { has_participated: true, ..meeting(&partial, &older) }.exclusion(), None);
         assert_eq!(meeting(&partial, &Provenance { has_log: false, ..older.clone() }).exclusion(), None);
         assert_eq!(meeting(&partial, &voter(&history(3, true, &[]))).exclusion(), None);
         let by_a_wrong_clock = voter(&history(3, false, &[]));
         assert_eq!(meeting(&partial, &by_a_wrong_clock).exclusion(), Some(Exclusion::FoundedInError));
         for own in [history(2, false, &[]), history(2, true, &[7])] {
             let met = meeting(&own, &older);
-            assert_eq!((met.exclusion(), met.costs_a_voter()), (None, true));
+            assert_eq!((met.exclusion(), met.loses_voter()), (None, true));
         }
     }
 }

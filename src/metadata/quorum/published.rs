@@ -12,18 +12,18 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::policies::PolicyCache;
-use crate::quorum::figures::QuorumFigures;
+use crate::quorum::figures::QuorumMetrics;
 use crate::quorum::types::EncodedRound;
 use ottla_image::{ClusterImage, ImageIndex};
 
 /// How many bytes of rounds are retained. An observer that is further behind gets the whole image.
-const KEPT_BYTES: usize = 4 << 20;
+const RETAINED_BYTES: usize = 4 << 20;
 
 /// How many bytes of rounds are sent in one response, unless a single round is larger.
-const HANDED_OUT_BYTES: usize = 1 << 20;
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 /// The fixed overhead counted for each round, in addition to its bytes.
-const ROUND_WEIGHT: usize = 64;
+const ROUND_OVERHEAD_BYTES: usize = 64;
 
 /// The newest image.
 pub struct Published {
@@ -35,10 +35,10 @@ pub struct Published {
     has_log: AtomicBool,
     kept: Mutex<RecentRounds>,
     /// The size of the log that a restart would have to replay.
-    pub(super) log_weight: AtomicU64,
+    pub(super) replay_bytes: AtomicU64,
     /// The size of the snapshot that a restart would also have to read.
     pub(super) snapshot_bytes: AtomicU64,
-    pub figures: QuorumFigures,
+    pub figures: QuorumMetrics,
     /// The parsed topic policies of an image, which the controller and the broker of this node share.
     pub(crate) policies: Arc<PolicyCache>,
 }
@@ -61,9 +61,9 @@ impl Published {
             next_entry: AtomicU64::new(next_entry),
             has_log: AtomicBool::new(next_entry > 0),
             kept: Mutex::default(),
-            log_weight: AtomicU64::new(0),
+            replay_bytes: AtomicU64::new(0),
             snapshot_bytes: AtomicU64::new(snapshot_bytes),
-            figures: QuorumFigures::default(),
+            figures: QuorumMetrics::default(),
             policies: Arc::default(),
         })
     }
@@ -81,7 +81,7 @@ impl Published {
     /// Returns true once each time the log has grown larger than both the snapshot and `at_least`.
     pub fn snapshot_is_due(&self, at_least: u64) -> bool {
         let limit = self.snapshot_bytes.load(Ordering::Relaxed).max(at_least);
-        self.log_weight.load(Ordering::Relaxed) > limit && self.log_weight.swap(0, Ordering::Relaxed) > limit
+        self.replay_bytes.load(Ordering::Relaxed) > limit && self.replay_bytes.swap(0, Ordering::Relaxed) > limit
     }
 
     /// Publishes an image unless there is a newer one.
@@ -102,13 +102,17 @@ impl Published {
         if kept.end != stamp {
             *kept = RecentRounds::default();
         }
-        kept.bytes += round.0.len() + ROUND_WEIGHT;
+        kept.bytes += round.0.len() + ROUND_OVERHEAD_BYTES;
         kept.rounds.push_back((stamp, round));
         kept.end = next;
         // A round that is larger than all the others together is retained as long as a small one would be.
-        while kept.rounds.front().is_some_and(|(_, oldest)| kept.bytes - oldest.0.len() - ROUND_WEIGHT > KEPT_BYTES) {
+        while kept
+            .rounds
+            .front()
+            .is_some_and(|(_, oldest)| kept.bytes - oldest.0.len() - ROUND_OVERHEAD_BYTES > RETAINED_BYTES)
+        {
             let Some((_, oldest)) = kept.rounds.pop_front() else { return };
-            kept.bytes -= oldest.0.len() + ROUND_WEIGHT;
+            kept.bytes -= oldest.0.len() + ROUND_OVERHEAD_BYTES;
         }
     }
 
@@ -123,10 +127,10 @@ impl Published {
         let mut rounds = Vec::new();
         let mut bytes = 0;
         for (_, round) in kept.rounds.range(first..) {
-            if bytes > HANDED_OUT_BYTES {
+            if bytes > RESPONSE_BYTES_MAX {
                 return Some((rounds, false));
             }
-            bytes += round.0.len() + ROUND_WEIGHT;
+            bytes += round.0.len() + ROUND_OVERHEAD_BYTES;
             rounds.push(round.clone());
         }
         Some((rounds, true))
@@ -143,7 +147,7 @@ impl Published {
     }
 
     /// Records that an image produced from this node's own log has been published.
-    pub(super) fn note_log(&self) {
+    pub(super) fn record_log_image(&self) {
         self.has_log.store(true, Ordering::Release);
     }
 
@@ -187,7 +191,7 @@ mod tests {
     fn what_is_kept_and_handed_out_is_bounded() {
         let published = Published::new(ClusterImage::default(), 0, 0);
         for at in 0..100 {
-            published.keep(index(at), round(KEPT_BYTES / 10), index(at + 1));
+            published.keep(index(at), round(RETAINED_BYTES / 10), index(at + 1));
         }
         assert!(published.since(index(80)).is_none());
         let (rounds, all) = published.since(index(95)).unwrap();

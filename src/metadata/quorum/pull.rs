@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use crate::quorum::format::Proposal;
 use crate::quorum::incoming_snapshot::SNAPSHOT_BYTES_MAX;
 use crate::quorum::messages::{PeerRequest, PeerResponse, PullPayload, PullRequest, PullResponse};
-use crate::quorum::network::{CallFailed, Sender};
+use crate::quorum::network::{QuorumCallError, Sender};
 use ottla_base::ids::BrokerId;
 use ottla_image::history::History;
 use ottla_image::{ClusterImage, ImageIndex};
@@ -27,7 +27,7 @@ const WAIT_MS: u32 = 1000;
 /// How long the response may take beyond `WAIT_MS`.
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// The timeout for one snapshot chunk.
-const PIECE_TIMEOUT: Duration = Duration::from_secs(15);
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(15);
 
 const MISMATCH: &str = "the response does not match the request";
 
@@ -38,7 +38,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 const IDLE_PAUSE: Duration = Duration::from_secs(1);
 
 /// How long a controller that failed is not preferred, even if others name it as the leader.
-const AVOIDED_FOR: Duration = Duration::from_secs(10);
+const FAILURE_BACKOFF: Duration = Duration::from_secs(10);
 
 /// The newest leader that a controller has reported.
 pub type LeaderHint = Arc<Mutex<Option<(BrokerId, Option<Address>)>>>;
@@ -92,7 +92,7 @@ impl Puller {
     /// The leader if it is known, else the next controller.
     fn next_address(&mut self) -> Option<Address> {
         let now = self.sender.env.now();
-        self.failed.retain(|_, since| now.saturating_duration_since(*since) < AVOIDED_FOR);
+        self.failed.retain(|_, since| now.saturating_duration_since(*since) < FAILURE_BACKOFF);
         let leader = self.leader.lock().clone().and_then(|(_, address)| address);
         if let Some(leader) = leader.filter(|leader| !self.failed.contains_key(leader)) {
             return Some(leader);
@@ -118,16 +118,20 @@ impl Puller {
             let mut response = match self.sender.try_call(peer, None, &request, timeout).await {
                 Ok(PeerResponse::Pull(response)) => response,
                 Ok(_) => return Some(MISMATCH.into()),
-                Err(CallFailed::UnknownRequest(_)) if knows_pieces => {
+                Err(QuorumCallError::UnknownRequest(_)) if knows_pieces => {
                     knows_pieces = false;
                     continue;
                 }
-                Err(CallFailed::NoResponse(why) | CallFailed::UnknownRequest(why) | CallFailed::Other(why)) => {
+                Err(
+                    QuorumCallError::NoResponse(why)
+                    | QuorumCallError::UnknownRequest(why)
+                    | QuorumCallError::Other(why),
+                ) => {
                     return Some(why);
                 }
             };
             if let PullPayload::Pieces { end, total_bytes } = response.payload {
-                match self.pull_pieces(peer, end, total_bytes).await {
+                match self.pull_chunks(peer, end, total_bytes).await {
                     Ok(bytes) => response.payload = PullPayload::Snapshot(bytes),
                     Err(why) => return Some(why),
                 }
@@ -149,12 +153,12 @@ impl Puller {
     }
 
     /// The bytes of the image that ends at the offset `end`.
-    async fn pull_pieces(&self, peer: &Peer, end: i64, total_bytes: u64) -> Result<Bytes, String> {
+    async fn pull_chunks(&self, peer: &Peer, end: i64, total_bytes: u64) -> Result<Bytes, String> {
         tracing::info!(total_bytes, controller = %peer.address(), "fetching a metadata snapshot in chunks");
         let mut bytes = Vec::new();
         while (bytes.len() as u64) < total_bytes.min(SNAPSHOT_BYTES_MAX) {
             let request = PeerRequest::Piece { end, at: bytes.len() as u64 };
-            match self.sender.call(peer, None, &request, PIECE_TIMEOUT).await? {
+            match self.sender.call(peer, None, &request, CHUNK_TIMEOUT).await? {
                 PeerResponse::Piece(piece) if !piece.is_empty() => bytes.extend_from_slice(&piece),
                 _ => return Err(MISMATCH.into()),
             }
@@ -191,7 +195,7 @@ impl Puller {
                 image = Arc::new(self.sender.env.priority_blocking(decode).await?);
             }
         }
-        self.sender.guard.note_pulled(History::of(&image)).await?;
+        self.sender.guard.record_pulled(History::of(&image)).await?;
         published.publish(image);
         published.applied(response.next_entry);
         Ok(())
@@ -201,9 +205,9 @@ impl Puller {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::quorum::history_guard::{GuardParts, HistoryGuard};
+    use crate::quorum::history_guard::{HistoryGuard, HistoryGuardOptions};
     use crate::quorum::published::Published;
-    use crate::quorum::roster::Roster;
+    use crate::quorum::roster::QuorumMembers;
     use crate::quorum::types::VoterId;
     use ottla_base::env::Env;
     use ottla_base::env::memory::MemoryNetwork;
@@ -216,8 +220,8 @@ mod tests {
         let published = Published::new(ClusterImage { index, ..ClusterImage::default() }, 0, 0);
         let node = BrokerId(1);
         let store = MemoryStore::new();
-        let roster = Arc::new(Roster::outside_quorum());
-        let parts = GuardParts { node, store, published: published.clone(), roster: roster.clone(), seeds: 0 };
+        let roster = Arc::new(QuorumMembers::outside_quorum());
+        let parts = HistoryGuardOptions { node, store, published: published.clone(), roster: roster.clone(), seeds: 0 };
         let guard = HistoryGuard::open(&env, parts).unwrap();
         let connector = Connector::new(&env, &Default::default());
         let me = VoterId::new(node, KafkaUuid(1));

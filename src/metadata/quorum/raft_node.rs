@@ -22,7 +22,7 @@ use crate::quorum::observers::{CaughtUpTimes, Observers};
 use crate::quorum::outgoing_snapshot::OutgoingSnapshot;
 use crate::quorum::published::Published;
 use crate::quorum::pull::LeaderHint;
-use crate::quorum::settings::Timing;
+use crate::quorum::settings::QuorumTimeouts;
 use crate::quorum::state_machine::StateMachine;
 use crate::quorum::types::{QuorumTypes, RoundOutcome};
 use crate::quorum::writer::StoreWriter;
@@ -36,7 +36,7 @@ const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause before a leader retries confirming its leadership.
 const LEADING_PAUSE: Duration = Duration::from_millis(20);
 
-type Library = Raft<QuorumTypes, StateMachine>;
+type OpenRaft = Raft<QuorumTypes, StateMachine>;
 
 /// The outcome of a proposal.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -54,7 +54,7 @@ pub enum Proposed {
 /// This node in the metadata quorum, whether it votes or not. Cheap to clone.
 #[derive(Clone)]
 pub struct RaftNode {
-    pub(super) raft: Library,
+    pub(super) raft: OpenRaft,
     pub(super) env: Env,
     pub(super) published: Arc<Published>,
     pub(super) sender: Sender,
@@ -66,7 +66,7 @@ pub struct RaftNode {
     pub(super) leader_hint: LeaderHint,
     /// When a leader last sent something.
     pub(super) leader_contact: Arc<Mutex<Instant>>,
-    pub(super) timing: Timing,
+    pub(super) timing: QuorumTimeouts,
     pub(super) snapshot_log_bytes: u64,
     /// False as long as it is not known whether this node may vote at all.
     pub(super) may_vote: Arc<AtomicBool>,
@@ -103,7 +103,7 @@ impl RaftNode {
         !self.leads() && self.env.now().saturating_duration_since(*self.leader_contact.lock()) > silence
     }
 
-    pub(super) fn note_leader(&self) {
+    pub(super) fn record_leader_contact(&self) {
         *self.leader_contact.lock() = self.env.now();
     }
 
@@ -220,7 +220,7 @@ impl RaftNode {
         self.snapshot_if_due().await;
         match outcome {
             RoundOutcome::Applied { next } => {
-                self.published.figures.note_commit(self.env.now() - began, unclean);
+                self.published.figures.record_commit(self.env.now() - began, unclean);
                 Proposed::Applied { next }
             }
             RoundOutcome::Stale => Proposed::Stale,
@@ -242,13 +242,13 @@ impl RaftNode {
         let mut stop_reason = self.stop_reason.subscribe();
         tokio::select! {
             biased;
-            reason = self.raft_ended() => reason,
+            reason = self.await_raft_exit() => reason,
             reason = self.sender.guard.ended() => reason,
             Ok(reason) = stop_reason.wait_for(Option::is_some) => reason.clone().unwrap_or_default(),
         }
     }
 
-    pub(super) async fn raft_ended(&self) -> String {
+    pub(super) async fn await_raft_exit(&self) -> String {
         let mut metrics = self.raft.metrics();
         loop {
             if let Err(fatal) = &metrics.borrow_watched().running_state {

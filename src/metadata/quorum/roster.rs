@@ -17,7 +17,7 @@ use ottla_base::meta_store::MetaStore;
 use ottla_peer::Address;
 
 /// The members of the quorum as this node knows them.
-pub struct Roster {
+pub struct QuorumMembers {
     /// `controller.quorum.voters`. The voters that it lists are contacted only at these addresses.
     fixed: BTreeMap<BrokerId, Address>,
     members: Mutex<BTreeMap<VoterId, Member>>,
@@ -26,20 +26,34 @@ pub struct Roster {
     writer: Option<StoreWriter>,
 }
 
-impl Roster {
+impl QuorumMembers {
     /// The roster of a node outside the quorum.
-    pub fn outside_quorum() -> Roster {
-        Roster { fixed: BTreeMap::new(), members: Mutex::default(), known_voters: Mutex::default(), writer: None }
+    pub fn outside_quorum() -> QuorumMembers {
+        QuorumMembers {
+            fixed: BTreeMap::new(),
+            members: Mutex::default(),
+            known_voters: Mutex::default(),
+            writer: None,
+        }
     }
 
     /// Reads what `store` holds; blocks on the disk.
-    pub fn open(fixed: BTreeMap<BrokerId, Address>, store: &dyn MetaStore, writer: StoreWriter) -> io::Result<Roster> {
+    pub fn open(
+        fixed: BTreeMap<BrokerId, Address>,
+        store: &dyn MetaStore,
+        writer: StoreWriter,
+    ) -> io::Result<QuorumMembers> {
         let mut known_voters = BTreeSet::new();
         let (from, to) = format::KNOWN_VOTER_KEYS;
         for (key, _) in store.scan(from, to)? {
             known_voters.insert(format::known_voter(&key)?);
         }
-        Ok(Roster { fixed, members: Mutex::default(), known_voters: Mutex::new(known_voters), writer: Some(writer) })
+        Ok(QuorumMembers {
+            fixed,
+            members: Mutex::default(),
+            known_voters: Mutex::new(known_voters),
+            writer: Some(writer),
+        })
     }
 
     /// Replaces the members.

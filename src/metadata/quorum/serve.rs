@@ -11,7 +11,7 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::raft::AppendEntriesResponse;
 
 use crate::quorum::messages::{
-    self, Envelope, PeerRequest, PeerResponse, PullPayload, PullRequest, PullResponse, SnapshotPart,
+    self, Envelope, PeerRequest, PeerResponse, PullPayload, PullRequest, PullResponse, SnapshotChunk,
 };
 use crate::quorum::raft_node::RaftNode;
 use crate::quorum::types::{Vote, VoterId};
@@ -48,7 +48,7 @@ impl RaftNode {
                 return Ok(self.provenance());
             }
             if matches!(request, PeerRequest::Provenance | PeerRequest::PreVote(_) | PeerRequest::Vote(_)) {
-                self.sender.guard.note_voter(provenance);
+                self.sender.guard.record_voter(provenance);
             }
         }
         if let Some(to) = to.filter(|to| *to != self.sender.me) {
@@ -73,7 +73,7 @@ impl RaftNode {
                 self.note_promise(from).await?;
                 let response = self.raft.append_entries(request).await.map_err(|e| e.to_string())?;
                 if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
-                    self.note_leader();
+                    self.record_leader_contact();
                 }
                 Ok(PeerResponse::Append(response))
             }
@@ -86,7 +86,7 @@ impl RaftNode {
                 self.sender.check_candidate(&request)?;
                 self.raft.pre_vote(request).await.map(PeerResponse::Vote).map_err(|e| e.to_string())
             }
-            PeerRequest::Snapshot(part) => self.take_snapshot(from, part).await.map(PeerResponse::Snapshot),
+            PeerRequest::Snapshot(part) => self.receive_snapshot(from, part).await.map(PeerResponse::Snapshot),
             PeerRequest::Change { id, change } => {
                 let changed = self.change_voter(id, change, CHANGE_TIMEOUT, true).await;
                 let (code, why) = changed.map_or_else(|no| (no.code.code(), no.message), |()| (0, String::new()));
@@ -109,13 +109,13 @@ impl RaftNode {
         self.sender.roster.note_promise(from).await.map_err(|error| error.to_string())
     }
 
-    async fn take_snapshot(&self, from: VoterId, part: SnapshotPart) -> Result<Vote, String> {
+    async fn receive_snapshot(&self, from: VoterId, part: SnapshotChunk) -> Result<Vote, String> {
         let sent_by = part.vote;
         let ours = self.raft.metrics().borrow_watched().vote;
         if ours > sent_by {
             return Ok(ours);
         }
-        self.note_leader();
+        self.record_leader_contact();
         let Some(snapshot) = self.incoming_snapshot.add(from, part)? else { return Ok(sent_by) };
         let installed = self.raft.install_full_snapshot(sent_by, snapshot).await.map_err(|e| e.to_string())?;
         Ok(installed.vote)
@@ -126,7 +126,7 @@ impl RaftNode {
     async fn pulled(&self, from: VoterId, pull: PullRequest, takes_pieces: bool) -> PullResponse {
         let published = &self.sender.published;
         let end = self.raft.metrics().borrow_watched().last_log_index.map_or(0, |last| last + 1);
-        self.observers.note_pull(from, pull.next_entry, end, self.sender.env.wall_ms());
+        self.observers.record_pull(from, pull.next_entry, end, self.sender.env.wall_ms());
         let deadline = self.sender.env.now() + Duration::from_millis(u64::from(pull.wait_ms)).min(PULL_WAIT_MAX);
         let mut images = published.watch();
         let mut late = false;

@@ -10,26 +10,26 @@ use ottla_peer::Address;
 
 /// The timeouts that determine how quickly voters detect that one of them has failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Timing {
+pub struct QuorumTimeouts {
     pub heartbeat_ms: u64,
     /// The range of the randomised election timeout: a voter that hears nothing from the leader for that long becomes a
     /// candidate.
     pub election_ms: (u64, u64),
 }
 
-impl Default for Timing {
+impl Default for QuorumTimeouts {
     /// For voters on one network.
-    fn default() -> Timing {
-        Timing { heartbeat_ms: 200, election_ms: (800, 1600) }
+    fn default() -> QuorumTimeouts {
+        QuorumTimeouts { heartbeat_ms: 200, election_ms: (800, 1600) }
     }
 }
 
-impl Timing {
+impl QuorumTimeouts {
     /// Returns the timing with which a failed leader is detected within `fetch_timeout_ms`
     /// (`controller.quorum.fetch.timeout.ms`).
-    pub fn noticing_within(fetch_timeout_ms: u64) -> Timing {
+    pub fn noticing_within(fetch_timeout_ms: u64) -> QuorumTimeouts {
         let longest = (fetch_timeout_ms * 4 / 5).max(100);
-        Timing { heartbeat_ms: longest / 8, election_ms: (longest / 2, longest) }
+        QuorumTimeouts { heartbeat_ms: longest / 8, election_ms: (longest / 2, longest) }
     }
 }
 
@@ -127,7 +127,7 @@ pub struct QuorumSettings {
     pub unconfirmed: Option<KafkaUuid>,
     /// `ottla.initial.controllers`.
     pub initial_controllers: BTreeMap<BrokerId, Address>,
-    pub timing: Timing,
+    pub timing: QuorumTimeouts,
 }
 
 impl Default for QuorumSettings {
@@ -142,7 +142,7 @@ impl Default for QuorumSettings {
             formatted: false,
             unconfirmed: None,
             initial_controllers: BTreeMap::new(),
-            timing: Timing::default(),
+            timing: QuorumTimeouts::default(),
         }
     }
 }

@@ -11,7 +11,7 @@ use ottla_base::ids::{BrokerId, Offset};
 use ottla_peer::Address;
 
 /// A node's Raft status in the quorum.
-pub struct RaftStanding {
+pub struct RaftStatus {
     /// Kafka's name: `leader`, `follower`, `candidate` or `observer`.
     pub state: &'static str,
     /// The node that it voted for, or follows, in its current term.
@@ -32,7 +32,7 @@ impl RaftNode {
     }
 
     /// Returns this controller's Raft status.
-    pub fn standing(&self) -> RaftStanding {
+    pub fn standing(&self) -> RaftStatus {
         let metrics = self.raft.metrics();
         let now = metrics.borrow_watched();
         let state = match now.state {
@@ -44,6 +44,6 @@ impl RaftNode {
         // A controller that is not a member pulls the metadata, and its own log stays empty.
         let log_end = now.last_log_index.map_or(0, |last| last + 1).max(self.published.next_entry());
         let vote = (state != "observer" && now.current_term > 0).then(|| BrokerId(now.vote.leader_id.node_id.node));
-        RaftStanding { state, vote, log_end: log_end as Offset }
+        RaftStatus { state, vote, log_end: log_end as Offset }
     }
 }

@@ -17,20 +17,20 @@ use openraft_rt_tokio::TokioRuntime;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::quorum::history_guard::{GuardParts, HistoryGuard};
+use crate::quorum::history_guard::{HistoryGuard, HistoryGuardOptions};
 use crate::quorum::log_store::LogStore;
-use crate::quorum::network::{Founding, MemberConnections, Sender};
+use crate::quorum::network::{BootstrapReadiness, MemberConnections, Sender};
 use crate::quorum::pull::{LeaderHint, Puller};
 use crate::quorum::raft_node::RaftNode;
-use crate::quorum::roster::Roster;
-use crate::quorum::settings::{InitialVoters, StartError, Timing};
+use crate::quorum::roster::QuorumMembers;
+use crate::quorum::settings::{InitialVoters, QuorumTimeouts, StartError};
 use crate::quorum::state_machine::StateMachine;
 use crate::quorum::succession;
 use crate::quorum::types::{Member, VoterId};
 use crate::quorum::voter_updater::VoterUpdater;
 use crate::quorum::writer::StoreWriter;
 use crate::quorum::{static_voters, watchdog};
-use ottla_base::env::{Env, spawn_vital};
+use ottla_base::env::{Env, spawn_critical};
 use ottla_base::ids::{BrokerId, KafkaUuid};
 use ottla_base::meta_store::MetaStore;
 use ottla_base::sabotage;
@@ -56,7 +56,7 @@ pub struct QuorumOptions {
     pub auto_join: bool,
     /// The configured addresses of other controllers.
     pub seeds: Vec<Address>,
-    pub timing: Timing,
+    pub timing: QuorumTimeouts,
     /// A snapshot replaces the log when the log is larger than this and than the last snapshot.
     pub snapshot_log_bytes: u64,
 }
@@ -71,7 +71,7 @@ impl RaftNode {
         let me = initial_voters.voter_id(options.node, options.directory);
         let writer = StoreWriter::start(env, options.store.clone());
         let fixed = initial_voters.fixed_addresses();
-        let opening = Opening {
+        let opening = RaftOpenOptions {
             connector: connector.clone(),
             store: options.store,
             writer: writer.clone(),
@@ -101,26 +101,28 @@ impl RaftNode {
             caught_up: Arc::default(),
             listener: member.endpoints.first().map_or("CONTROLLER", |endpoint| &endpoint.listener).into(),
         };
-        if let Err(error) = scoped(env, quorum.begin_or_resume(initial_voters, member.clone(), &options.seeds)).await {
+        if let Err(error) =
+            scoped(env, quorum.bootstrap_or_resume(initial_voters, member.clone(), &options.seeds)).await
+        {
             quorum.shutdown().await;
             return Err(error);
         }
-        spawn_vital(env, "quorum succession", succession::watch(quorum.clone()));
-        spawn_vital(env, "quorum watchdog", watchdog::watch(quorum.clone()));
+        spawn_critical(env, "quorum succession", succession::watch(quorum.clone()));
+        spawn_critical(env, "quorum watchdog", watchdog::watch(quorum.clone()));
         if is_dynamic {
             let auto_join = options.auto_join || quorum.was_static_voter();
-            spawn_vital(env, "voter updates", VoterUpdater { quorum: quorum.clone(), member, auto_join }.run());
+            spawn_critical(env, "voter updates", VoterUpdater { quorum: quorum.clone(), member, auto_join }.run());
             let puller = Puller::new(quorum.sender.clone(), options.seeds, quorum.leader_hint.clone());
             let of_puller = quorum.clone();
-            spawn_vital(env, "metadata fetcher", puller.run(move || !of_puller.is_member()));
+            spawn_critical(env, "metadata fetcher", puller.run(move || !of_puller.is_member()));
         } else {
-            spawn_vital(env, "static voters", static_voters::keep(quorum.clone(), fixed));
+            spawn_critical(env, "static voters", static_voters::keep(quorum.clone(), fixed));
         }
         Ok(quorum)
     }
 
     /// Bootstraps a quorum, or resumes the one in the store.
-    async fn begin_or_resume(
+    async fn bootstrap_or_resume(
         &self,
         initial: InitialVoters,
         member: Member,
@@ -134,7 +136,7 @@ impl RaftNode {
         }
         if self.is_only_voter() {
             if History::of(&self.image()).is_some_and(|history| history.awaits_voters()) {
-                self.greet(seeds);
+                self.send_provenance(seeds);
             }
             if !self.raft.is_leader() {
                 // No other voter can lead: no need to wait for a timeout.
@@ -143,24 +145,24 @@ impl RaftNode {
             return self.wait_until_leading().await.map_err(StartError::Quorum);
         }
         if !self.has_empty_log() {
-            self.greet(seeds);
+            self.send_provenance(seeds);
             return Ok(());
         }
         match initial {
             InitialVoters::OnlyThisNode => {
-                *self.sender.founding.lock() = Founding::ByAll;
-                return self.begin_alone(member).await;
+                *self.sender.founding.lock() = BootstrapReadiness::ByAll;
+                return self.start_standalone(member).await;
             }
             InitialVoters::Static { voters, formatted, unconfirmed } => {
                 let has_begun = is_initialized || self.sender.guard.is_joining();
-                self.begin_static(voters, formatted || has_begun, unconfirmed.filter(|_| formatted && !has_begun));
+                self.start_static(voters, formatted || has_begun, unconfirmed.filter(|_| formatted && !has_begun));
             }
             InitialVoters::Named { controllers } => {
                 self.allow_votes();
                 let quorum = self.clone();
-                self.env.spawn(async move { quorum.found_named_or_join(controllers).await });
+                self.env.spawn(async move { quorum.bootstrap_named_or_join(controllers).await });
             }
-            InitialVoters::Dynamic { first } => self.begin_dynamic(first, seeds).await?,
+            InitialVoters::Dynamic { first } => self.start_dynamic(first, seeds).await?,
         }
         Ok(())
     }
@@ -168,7 +170,7 @@ impl RaftNode {
     /// Starts a static voter with an empty log. `is_vouched_for` means that it cannot have lost a vote, or that the
     /// operator accepts that risk. `unconfirmed` overrides this: it is the id of a directory that only a script has
     /// formatted.
-    fn begin_static(
+    fn start_static(
         &self,
         mut voters: BTreeMap<BrokerId, Address>,
         is_vouched_for: bool,
@@ -179,15 +181,15 @@ impl RaftNode {
         voters.remove(&BrokerId(self.sender.me.node));
         self.env.spawn(async move {
             if let Some(directory) = unconfirmed {
-                quorum.found_or_join_unconfirmed(members, &voters, directory).await;
+                quorum.bootstrap_or_join_unconfirmed(members, &voters, directory).await;
             } else if is_vouched_for || quorum.is_unknown_to(&voters, FORMAT_ADVICE, None).await {
                 quorum.allow_votes();
-                quorum.found_or_join(members, voters.into_values().collect()).await;
+                quorum.bootstrap_or_join(members, voters.into_values().collect()).await;
             }
         });
     }
 
-    async fn begin_dynamic(&self, first: BTreeMap<VoterId, Member>, seeds: &[Address]) -> Result<(), StartError> {
+    async fn start_dynamic(&self, first: BTreeMap<VoterId, Member>, seeds: &[Address]) -> Result<(), StartError> {
         let me = self.sender.me;
         self.allow_votes();
         // Any other node is added by an operator, or joins by itself.
@@ -196,16 +198,20 @@ impl RaftNode {
             // This node's own listener is not up yet, so it is left out.
             let is_own = |seed: &&Address| member.endpoints.iter().any(|own| own.address == **seed);
             let others: Vec<Address> = seeds.iter().filter(|seed| !is_own(seed)).cloned().collect();
-            return if self.may_found_alone(&others).await { self.begin_alone(member.clone()).await } else { Ok(()) };
+            return if self.may_bootstrap_alone(&others).await {
+                self.start_standalone(member.clone()).await
+            } else {
+                Ok(())
+            };
         }
         let others = first.iter().filter(|(id, _)| **id != me).filter_map(|(_, member)| member.endpoints.first());
         let quorum = self.clone();
         let others = others.map(|endpoint| endpoint.address.clone()).collect();
-        self.env.spawn(async move { quorum.found_or_join(first, others).await });
+        self.env.spawn(async move { quorum.bootstrap_or_join(first, others).await });
         Ok(())
     }
 
-    async fn begin_alone(&self, member: Member) -> Result<(), StartError> {
+    async fn start_standalone(&self, member: Member) -> Result<(), StartError> {
         self.raft.initialize(BTreeMap::from([(self.sender.me, member)])).await.map_err(quorum_error)?;
         self.allow_votes();
         self.wait_until_leading().await.map_err(StartError::Quorum)
@@ -269,7 +275,7 @@ fn static_members(voters: &BTreeMap<BrokerId, Address>) -> BTreeMap<VoterId, Mem
 }
 
 /// The inputs for loading Raft's state from disk.
-struct Opening {
+struct RaftOpenOptions {
     connector: Connector,
     store: Arc<dyn MetaStore>,
     writer: StoreWriter,
@@ -279,16 +285,16 @@ struct Opening {
     seeds: usize,
 }
 
-impl Opening {
+impl RaftOpenOptions {
     fn open(self, me: VoterId, cluster_id: KafkaUuid) -> Result<(LogStore, StateMachine, Sender), StartError> {
-        let Opening { connector, store, writer, fixed, seeds } = self;
+        let RaftOpenOptions { connector, store, writer, fixed, seeds } = self;
         let env = connector.env().clone();
-        let roster = Arc::new(Roster::open(fixed, &*store, writer.clone())?);
+        let roster = Arc::new(QuorumMembers::open(fixed, &*store, writer.clone())?);
         let log = LogStore::open(&*store, writer.clone())?;
         let machine = StateMachine::open(&env, store.clone(), writer, roster.clone())?;
         let node = BrokerId(me.node);
         let published = machine.published();
-        let parts = GuardParts { node, store, published: published.clone(), roster: roster.clone(), seeds };
+        let parts = HistoryGuardOptions { node, store, published: published.clone(), roster: roster.clone(), seeds };
         let guard = HistoryGuard::open(&env, parts)?;
         let founding = Arc::default();
         Ok((log, machine, Sender { env, connector, me, cluster_id, published, roster, guard, founding }))
@@ -300,7 +306,7 @@ fn scoped<F: Future>(env: &Env, future: F) -> impl Future<Output = F::Output> {
     DeterministicRng::<TokioRuntime>::scope(env.random_u64(), future)
 }
 
-fn config(timing: Timing) -> Result<Config, StartError> {
+fn config(timing: QuorumTimeouts) -> Result<Config, StartError> {
     let (election_timeout_min, election_timeout_max) = timing.election_ms;
     let config = Config {
         cluster_name: "metadata".into(),

@@ -17,7 +17,7 @@ use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 
 use crate::quorum::format::{self, Proposal};
 use crate::quorum::published::Published;
-use crate::quorum::roster::Roster;
+use crate::quorum::roster::QuorumMembers;
 use crate::quorum::types::{
     EncodedRound, LogId, Member, QuorumTypes, RaftSnapshot, RoundOutcome, SnapshotMeta, StoredMembership, VoterId,
 };
@@ -29,14 +29,14 @@ use ottla_image::ClusterImage;
 
 /// The fixed overhead counted for each entry in addition to its bytes, because replaying many small rounds also takes
 /// time.
-const ENTRY_WEIGHT: u64 = 1024;
+const ENTRY_OVERHEAD_BYTES: u64 = 1024;
 
 /// The state machine.
 pub struct StateMachine {
     published: Arc<Published>,
     image: Arc<ClusterImage>,
     /// Is updated with the members and their addresses.
-    roster: Arc<Roster>,
+    roster: Arc<QuorumMembers>,
     last_applied: Option<LogId>,
     membership: StoredMembership,
     env: Env,
@@ -50,7 +50,7 @@ impl StateMachine {
         env: &Env,
         store: Arc<dyn MetaStore>,
         writer: StoreWriter,
-        roster: Arc<Roster>,
+        roster: Arc<QuorumMembers>,
     ) -> io::Result<StateMachine> {
         let stored = store.get(format::SNAPSHOT_KEY)?;
         let (meta, image) = match &stored {
@@ -81,7 +81,7 @@ impl StateMachine {
     }
 
     fn apply_round(&mut self, round: EncodedRound) -> io::Result<RoundOutcome> {
-        self.published.log_weight.fetch_add(ENTRY_WEIGHT + round.0.len() as u64, Ordering::Relaxed);
+        self.published.replay_bytes.fetch_add(ENTRY_OVERHEAD_BYTES + round.0.len() as u64, Ordering::Relaxed);
         let proposal = Proposal::decode(&round)?;
         if proposal.stamp != self.image.index && !sabotage::on(sabotage::StampUnchecked) {
             return Ok(RoundOutcome::Stale);
@@ -90,11 +90,11 @@ impl StateMachine {
         let next = self.image.index;
         self.published.keep(proposal.stamp, round, next);
         self.published.publish(self.image.clone());
-        self.published.note_log();
+        self.published.record_log_image();
         Ok(RoundOutcome::Applied { next: next.next_offset })
     }
 
-    fn note_membership(&mut self, membership: StoredMembership) {
+    fn record_membership(&mut self, membership: StoredMembership) {
         self.roster.note(members_of(&membership));
         self.membership = membership;
     }
@@ -121,9 +121,9 @@ impl RaftStateMachine<QuorumTypes> for StateMachine {
                     // let the node elect itself, so it is replaced as soon as there are others.
                     let has_grown = self.membership.voter_ids().count() == 1 && membership.voter_ids().count() > 1;
                     if has_grown && self.published.snapshot_bytes.load(Ordering::Relaxed) > 0 {
-                        self.published.log_weight.store(1 << 63, Ordering::Relaxed);
+                        self.published.replay_bytes.store(1 << 63, Ordering::Relaxed);
                     }
-                    self.note_membership(StoredMembership::new(Some(entry.log_id), membership));
+                    self.record_membership(StoredMembership::new(Some(entry.log_id), membership));
                     RoundOutcome::NotARound
                 }
             };
@@ -151,11 +151,11 @@ impl RaftStateMachine<QuorumTypes> for StateMachine {
         let value = format::encode_snapshot(meta, &snapshot);
         store_snapshot(&self.writer, meta, value).await?;
         self.last_applied = meta.last_log_id;
-        self.note_membership(meta.last_membership.clone());
+        self.record_membership(meta.last_membership.clone());
         self.image = Arc::new(image);
         self.published.snapshot_bytes.store(snapshot.len() as u64, Ordering::Relaxed);
         self.published.publish(self.image.clone());
-        self.published.note_log();
+        self.published.record_log_image();
         self.published.applied(meta.last_log_id.map_or(0, |id| id.index + 1));
         Ok(())
     }

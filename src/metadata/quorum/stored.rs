@@ -67,14 +67,14 @@ pub fn read_bootstrap(store: &dyn MetaStore) -> io::Result<Option<Vec<MetadataRe
 }
 
 /// Writes the voters that a dynamic quorum begins with; durable when it returns.
-pub fn write_first_voters(store: &dyn MetaStore, voters: &BTreeMap<VoterId, Member>) -> io::Result<()> {
-    store.put_many(vec![(format::FIRST_VOTERS_KEY.to_vec(), Some(format::encode_first_voters(voters)))], true)
+pub fn write_initial_voters(store: &dyn MetaStore, voters: &BTreeMap<VoterId, Member>) -> io::Result<()> {
+    store.put_many(vec![(format::INITIAL_VOTERS_KEY.to_vec(), Some(format::encode_initial_voters(voters)))], true)
 }
 
 /// The voters that a dynamic quorum begins with, if the directory was formatted with some.
-pub fn read_first_voters(store: &dyn MetaStore) -> io::Result<Option<BTreeMap<VoterId, Member>>> {
-    let row = store.get(format::FIRST_VOTERS_KEY)?;
-    Ok(row.map(|row| format::decode_first_voters(&row)).transpose()?)
+pub fn read_initial_voters(store: &dyn MetaStore) -> io::Result<Option<BTreeMap<VoterId, Member>>> {
+    let row = store.get(format::INITIAL_VOTERS_KEY)?;
+    Ok(row.map(|row| format::decode_initial_voters(&row)).transpose()?)
 }
 
 impl StoredMetadata {
@@ -105,11 +105,11 @@ impl StoredMetadata {
             format::SNAPSHOT_KEY => {
                 let (meta, image) = format::decode_snapshot(value)?;
                 self.snapshot = meta.last_log_id.map(|id: LogId| id.index);
-                self.note_voters(&meta.last_membership);
+                self.record_voters(&meta.last_membership);
                 self.snapshot_image = ClusterImage::decode_snapshot(image)?;
             }
-            format::FIRST_VOTERS_KEY => {
-                format::decode_first_voters(value)?;
+            format::INITIAL_VOTERS_KEY => {
+                format::decode_initial_voters(value)?;
             }
             format::HISTORY_KEY => {
                 format::decode_history(value)?;
@@ -132,7 +132,7 @@ impl StoredMetadata {
         Ok(())
     }
 
-    fn note_voters(&mut self, membership: &StoredMembership) {
+    fn record_voters(&mut self, membership: &StoredMembership) {
         let voters: Vec<VoterId> = membership.voter_ids().collect();
         if !voters.is_empty() {
             self.voters = voters.iter().map(|voter| (voter.node, KafkaUuid(voter.directory))).collect();
@@ -154,7 +154,7 @@ impl StoredMetadata {
                 EntryPayload::Blank => StoredPayload::Blank,
                 EntryPayload::Membership(membership) => {
                     let membership = StoredMembership::new(membership_id, membership);
-                    self.note_voters(&membership);
+                    self.record_voters(&membership);
                     StoredPayload::Membership(membership.voter_ids().map(|voter| voter.to_string()).collect())
                 }
                 EntryPayload::Normal(round) => match Proposal::decode(&round) {

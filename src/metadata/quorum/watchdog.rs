@@ -13,10 +13,10 @@ use crate::quorum::types::VoterId;
 use ottla_base::env::BoxFuture;
 
 /// A leader whose write takes this long transfers its leadership.
-const HAND_OVER_AFTER: Duration = Duration::from_secs(5);
+const TRANSFER_AFTER: Duration = Duration::from_secs(5);
 
 /// How long a leader that is shutting down waits for another one to take over.
-const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(1);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 
 const PAUSE: Duration = Duration::from_secs(1);
 
@@ -30,7 +30,7 @@ pub(super) async fn watch(quorum: RaftNode) {
         // A leader checks this with each proposal, a follower only here.
         quorum.snapshot_if_due().await;
         let stalled = quorum.write_age();
-        if stalled < HAND_OVER_AFTER || quorum.is_only_voter() {
+        if stalled < TRANSFER_AFTER || quorum.is_only_voter() {
             has_warned = false;
             continue;
         }
@@ -66,7 +66,7 @@ impl RaftNode {
             let Some(successor) = self.successor() else { return };
             // An error here means that Raft has stopped.
             let _ = self.raft.trigger().transfer_leader(successor).await;
-            self.env.timeout(HAND_OVER_TIMEOUT, self.wait_until_deposed()).await;
+            self.env.timeout(TRANSFER_TIMEOUT, self.wait_until_deposed()).await;
         })
     }
 }

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
-use ottla_base::env::{Env, spawn_vital};
+use ottla_base::env::{Env, spawn_critical};
 use ottla_base::meta_store::{MetaStore, StoreWrite};
 use ottla_base::sabotage;
 
@@ -43,7 +43,7 @@ impl StoreWriter {
     pub fn start(env: &Env, store: Arc<dyn MetaStore>) -> StoreWriter {
         let (jobs, queue) = mpsc::channel(JOBS_MAX);
         let busy_since = Arc::default();
-        spawn_vital(env, "metadata writer", run(env.clone(), store, queue, Arc::clone(&busy_since)));
+        spawn_critical(env, "metadata writer", run(env.clone(), store, queue, Arc::clone(&busy_since)));
         StoreWriter { jobs, busy_since }
     }
 

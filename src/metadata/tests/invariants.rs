@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use crate::controller::partition_change::ElectionRules;
-use crate::controller::rules::Rules;
+use crate::controller::rules::ControllerRules;
 use crate::tests::script::Runner;
 use ottla_base::ids::BrokerId;
 use ottla_image::ClusterImage;
@@ -82,7 +82,7 @@ fn check(event: &str, before: &ClusterImage, records: &[MetadataRecord]) {
             && same_rules
         {
             let of = |image: &ClusterImage| image.topics.by_id(*topic).and_then(|t| t.partition(*index).cloned());
-            let rules = Rules::plain().elections(before, before.topics.by_id(*topic).unwrap());
+            let rules = ControllerRules::plain().elections(before, before.topics.by_id(*topic).unwrap());
             let was = of(&image).unwrap();
             let is = of(&next).unwrap();
             check_change(rules, &was, &is);

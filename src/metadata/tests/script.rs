@@ -110,9 +110,10 @@ impl Runner {
             }
             "grow" => {
                 let assignments = words.value("assign").map(broker_lists);
-                let growth = Growth { topic: words.0[0].into(), count: words.number("count", 0), assignments };
+                let growth =
+                    NewPartitionsSpec { topic: words.0[0].into(), count: words.number("count", 0), assignments };
                 self.decide(
-                    CreatePartitions { growths: vec![growth], seed: 0, validate, quota: quota(&words) },
+                    CreatePartitions { additions: vec![growth], seed: 0, validate, quota: quota(&words) },
                     said_all,
                 );
             }
@@ -218,7 +219,7 @@ impl Runner {
     }
 
     fn decide<R: ControllerRequest>(&mut self, request: R, say: impl FnOnce(R::Answer) -> String) {
-        let mut round = Round::new(self.image.clone(), Rules::plain());
+        let mut round = Round::new(self.image.clone(), ControllerRules::plain());
         let response = request.decide(&mut round);
         writeln!(self.transcript, "= {}", say(response)).unwrap();
         for record in round.records() {

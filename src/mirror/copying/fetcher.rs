@@ -25,21 +25,21 @@ use ottla_client::{BrokerAddress, Destination, KafkaClient, Refusal, text};
 use ottla_records::gaps::STORED_BATCHES;
 
 /// The oldest Fetch version used. Azure Event Hubs supports it.
-const OLDEST: i16 = 4;
+const FETCH_VERSION_MIN: i16 = 4;
 /// The first Fetch versions that support the current leader epoch, the last fetched epoch, and topic ids, respectively.
 const WITH_LEADER_EPOCH: i16 = 9;
 const WITH_LAST_EPOCH: i16 = 12;
 const WITH_TOPIC_IDS: i16 = 13;
 
 /// Idle partitions are fetched at an interval that grows with their number, because each fetch of them costs both
-/// clusters CPU time. Its maximum is below `progress::SILENCE`, after which their lag is reported as unknown.
+/// clusters CPU time. Its maximum is below `progress::LAG_UNKNOWN_AFTER`, after which their lag is reported as unknown.
 const IDLE_INTERVAL_PER_PARTITION: Duration = Duration::from_micros(30);
 const IDLE_INTERVAL_MAX: Duration = Duration::from_secs(3);
 /// The minimum interval between fetches of idle partitions while other partitions are behind.
 const IDLE_INTERVAL_MIN: Duration = Duration::from_millis(200);
 /// A fetch of only the lagging partitions includes at most this many. The source limits the size and disk time of a
 /// response, so including all of them would take time quadratic in their number.
-const BEHIND_PARTITIONS_MAX: usize = 1024;
+const LAGGING_PARTITIONS_MAX: usize = 1024;
 /// The longest wait for followers, and the pause when nothing can be fetched.
 const PAUSE: Duration = Duration::from_millis(200);
 /// After a longer gap between fetches, a topic that is fetched by name may have been replaced by another topic.
@@ -51,7 +51,7 @@ const THROTTLE_MS_MAX: i32 = 60_000;
 pub async fn run(shared: Arc<CopyShared>, leader: BrokerAddress, mut assigned: watch::Receiver<Arc<Vec<CopyItem>>>) {
     let env = shared.link.env().clone();
     let client = shared.link.settings.client_of(leader);
-    let mut fetcher = SourceFetcher { shared: &shared, client, turn: 0, all_due: None, last_response: None };
+    let mut fetcher = SourceFetcher { shared: &shared, client, turn: 0, next_full_fetch: None, last_response: None };
     loop {
         let items = assigned.borrow_and_update().clone();
         let (requested, choice) = fetcher.choose(&items).await;
@@ -66,7 +66,7 @@ pub async fn run(shared: Arc<CopyShared>, leader: BrokerAddress, mut assigned: w
 
 /// Which of the fetchable partitions a fetch includes.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum FetchChoice {
+enum FetchSelection {
     All,
     Behind,
 }
@@ -77,26 +77,26 @@ struct SourceFetcher<'a> {
     /// The index of the first partition in the next fetch. It rotates because the source fills its response in order.
     turn: usize,
     /// When all partitions are next fetched. Until then, only lagging partitions are fetched, if there are any.
-    all_due: Option<Instant>,
+    next_full_fetch: Option<Instant>,
     last_response: Option<Instant>,
 }
 
 impl SourceFetcher<'_> {
     /// The partitions of the next fetch.
-    async fn choose<'i>(&mut self, items: &'i [CopyItem]) -> (Vec<RequestedPartition<'i>>, FetchChoice) {
+    async fn choose<'i>(&mut self, items: &'i [CopyItem]) -> (Vec<RequestedPartition<'i>>, FetchSelection) {
         let began = self.shared.link.env().now();
-        if self.all_due > Some(began) {
-            let behind = self.ready(items, FetchChoice::Behind).await;
+        if self.next_full_fetch > Some(began) {
+            let behind = self.ready(items, FetchSelection::Behind).await;
             if !behind.is_empty() {
-                return (behind, FetchChoice::Behind);
+                return (behind, FetchSelection::Behind);
             }
         }
-        self.all_due = Some(began + idle_interval(items.len()).max(IDLE_INTERVAL_MIN));
-        (self.ready(items, FetchChoice::All).await, FetchChoice::All)
+        self.next_full_fetch = Some(began + idle_interval(items.len()).max(IDLE_INTERVAL_MIN));
+        (self.ready(items, FetchSelection::All).await, FetchSelection::All)
     }
 
     /// The chosen partitions that can be fetched now, beginning with the one whose turn it is.
-    async fn ready<'i>(&self, items: &'i [CopyItem], choice: FetchChoice) -> Vec<RequestedPartition<'i>> {
+    async fn ready<'i>(&self, items: &'i [CopyItem], choice: FetchSelection) -> Vec<RequestedPartition<'i>> {
         let link = &self.shared.link;
         let began = self.shared.link.env().now();
         let log_dirs = link.parts.partitions.log_dirs();
@@ -113,7 +113,7 @@ impl SourceFetcher<'_> {
                 (it.appended[0], it.not_before)
             };
             let Some(at) = item.partition.mirror_position().filter(|_| not_before < Some(began)) else { continue };
-            if choice == FetchChoice::Behind && !item.progress.lock().is_behind(at.from) {
+            if choice == FetchSelection::Behind && !item.progress.lock().is_behind(at.from) {
                 continue;
             }
             if at.high_watermark < awaited.min(at.from) {
@@ -123,21 +123,21 @@ impl SourceFetcher<'_> {
                     continue;
                 }
             }
-            requested.push(RequestedPartition { item, at, place, names_last_epoch: false });
-            if choice == FetchChoice::Behind && requested.len() == BEHIND_PARTITIONS_MAX {
+            requested.push(RequestedPartition { item, at, place, sends_last_epoch: false });
+            if choice == FetchSelection::Behind && requested.len() == LAGGING_PARTITIONS_MAX {
                 break;
             }
         }
         requested
     }
 
-    async fn fetch(&mut self, requested: &[RequestedPartition<'_>], choice: FetchChoice) -> Result<(), String> {
+    async fn fetch(&mut self, requested: &[RequestedPartition<'_>], choice: FetchSelection) -> Result<(), String> {
         let link = &self.shared.link;
         let began = self.shared.link.env().now();
         let served = self.client.versions(Destination::Any).await?;
         let newest = served.get(&(ApiKey::Fetch as i16)).map_or(0, |versions| *versions.end());
         let have_ids = requested.iter().all(|requested| requested.item.note.source_id != 0);
-        let version = newest.clamp(OLDEST, if have_ids { WITH_TOPIC_IDS } else { WITH_LAST_EPOCH });
+        let version = newest.clamp(FETCH_VERSION_MIN, if have_ids { WITH_TOPIC_IDS } else { WITH_LAST_EPOCH });
         let requested: Vec<_> = requested.iter().map(|requested| with_last_epoch(*requested, version)).collect();
         let response =
             self.client.send(Destination::Any, version..=version, &self.request(&requested, version)).await?;
@@ -152,7 +152,7 @@ impl SourceFetcher<'_> {
         let is_sound = response.responses.iter().flat_map(|it| &it.partitions).all(|it| it.error_code == 0);
         let bytes = self.apply(&requested, response, version).await;
         // After a gap, the names of the topics that this fetch left out still have to be checked.
-        self.last_response = (is_sound && (choice == FetchChoice::All || !follows_break)).then(|| link.env().now());
+        self.last_response = (is_sound && (choice == FetchSelection::All || !follows_break)).then(|| link.env().now());
         self.shared.pay(bytes, began).await;
         if bytes == 0 {
             next_at = next_at.max(began + idle_interval(requested.len()));
@@ -171,7 +171,7 @@ impl SourceFetcher<'_> {
                 .with_current_leader_epoch(if version >= WITH_LEADER_EPOCH { requested.item.source_epoch } else { -1 })
                 .with_fetch_offset(requested.at.from)
                 .with_log_start_offset(STORED_BATCHES)
-                .with_last_fetched_epoch(if requested.names_last_epoch { requested.at.last_epoch } else { -1 })
+                .with_last_fetched_epoch(if requested.sends_last_epoch { requested.at.last_epoch } else { -1 })
                 .with_partition_max_bytes(settings.partition_bytes_max)
         };
         let topics = requested.chunk_by(|one, next| Arc::ptr_eq(&one.item.note, &next.item.note)).map(|of_topic| {
@@ -246,5 +246,5 @@ fn idle_interval(partitions: usize) -> Duration {
 fn with_last_epoch(requested: RequestedPartition<'_>, version: i16) -> RequestedPartition<'_> {
     let is_known = requested.item.progress.lock().is_without_epochs != Some(requested.item.source_epoch);
     let is_named = version >= WITH_LAST_EPOCH && requested.at.last_epoch >= 0 && is_known;
-    RequestedPartition { names_last_epoch: is_named && !sabotage::on(sabotage::SourceDivergenceIgnored), ..requested }
+    RequestedPartition { sends_last_epoch: is_named && !sabotage::on(sabotage::SourceDivergenceIgnored), ..requested }
 }

@@ -16,7 +16,7 @@ use ottla_metadata::{ClusterImage, MirroredTopic};
 use ottla_partitions::Partition;
 
 /// How often a throttled fetcher checks whether the rate has changed.
-const RATE_LOOK: Duration = Duration::from_millis(500);
+const RATE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// One partition to copy.
 #[derive(Clone)]
@@ -27,7 +27,7 @@ pub struct CopyItem {
     pub source_epoch: LeaderEpoch,
     pub note: Arc<MirroredTopic>,
     /// The metadata log end offset of the image from which `note` was read.
-    pub noted_at: Offset,
+    pub note_offset: Offset,
     pub is_compacted: bool,
     pub progress: Arc<Mutex<PartitionCopy>>,
 }
@@ -40,7 +40,7 @@ pub struct CopyShared {
     pub is_stale: Notify,
     /// The throttle state: when the fetched bytes are paid off, and the `mirror.replication.throttled.rate` that
     /// applies.
-    debt: Mutex<Option<(Pacer, u64)>>,
+    throttle_state: Mutex<Option<(Pacer, u64)>>,
 }
 
 impl CopyItem {
@@ -54,14 +54,14 @@ impl CopyItem {
 
     /// True if a command has halted fetching since `note` was read.
     pub fn is_halted(&self, image: &ClusterImage) -> bool {
-        image.index.next_offset != self.noted_at
+        image.index.next_offset != self.note_offset
             && MirroredTopic::named(image, self.topic()).is_none_or(|note| note.is_halted())
     }
 }
 
 impl CopyShared {
     pub fn new(link: Arc<MirrorLink>, local: KafkaClient) -> Arc<CopyShared> {
-        Arc::new(CopyShared { link, local, is_stale: Notify::new(), debt: Mutex::default() })
+        Arc::new(CopyShared { link, local, is_stale: Notify::new(), throttle_state: Mutex::default() })
     }
 
     /// The throttle rate in bytes per second; `None` if unlimited.
@@ -75,13 +75,13 @@ impl CopyShared {
     pub async fn pay(&self, bytes: usize, began: Instant) {
         let (Some(rate), env) = (self.rate(), self.link.env()) else { return };
         let until = {
-            let mut debt = self.debt.lock();
-            debt.take_if(|(_, earlier_rate)| *earlier_rate != rate);
-            let (pacer, _) = debt.get_or_insert((Pacer::default(), rate));
+            let mut throttle_state = self.throttle_state.lock();
+            throttle_state.take_if(|(_, earlier_rate)| *earlier_rate != rate);
+            let (pacer, _) = throttle_state.get_or_insert((Pacer::default(), rate));
             pacer.reserve(began, time_at_rate(bytes as u64, rate as f64)).end
         };
         while env.now() < until && self.rate() == Some(rate) {
-            env.sleep_until(until.min(env.now() + RATE_LOOK)).await;
+            env.sleep_until(until.min(env.now() + RATE_CHECK_INTERVAL)).await;
         }
     }
 

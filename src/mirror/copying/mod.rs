@@ -18,7 +18,7 @@ use tokio::sync::watch;
 
 use self::item::{CopyItem, CopyShared};
 use self::progress::PartitionCopy;
-use crate::link::{MirrorLink, OwnedTask};
+use crate::link::{AbortOnDropTask, MirrorLink};
 use crate::source::SourceView;
 use crate::survey::IsolationCheck;
 use ottla_base::ids::LeaderEpoch;
@@ -27,7 +27,7 @@ use ottla_client::BrokerAddress;
 use ottla_metadata::{ClusterImage, Failback, MIRROR_EPOCH_LEAD, MirrorChange, MirroredTopic, ResourceKind};
 
 /// The minimum time between two iterations of the main loop, each of which visits all partitions of the mirror.
-const LOOK_PAUSE: Duration = Duration::from_millis(50);
+const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(50);
 /// A leader epoch is raised when it is ahead of the source's epoch by less than this.
 const EPOCH_DISTANCE_MIN: LeaderEpoch = 3;
 
@@ -35,7 +35,7 @@ const EPOCH_DISTANCE_MIN: LeaderEpoch = 3;
 type SourceFetcherId = (BrokerAddress, u64);
 
 /// The partitions of a fetcher, and its task.
-type SourceFetcherHandle = (watch::Sender<Arc<Vec<CopyItem>>>, OwnedTask);
+type SourceFetcherHandle = (watch::Sender<Arc<Vec<CopyItem>>>, AbortOnDropTask);
 
 /// Runs the copy loop indefinitely.
 pub async fn run(link: Arc<MirrorLink>) {
@@ -80,13 +80,13 @@ pub async fn run(link: Arc<MirrorLink>) {
         {
             send_at = env.now();
         }
-        env.sleep(LOOK_PAUSE).await;
+        env.sleep(CHECK_INTERVAL_MIN).await;
         tokio::select! {
             biased;
             () = shared.is_stale.notified() => send_at = env.now(),
             changed = images.changed() => if changed.is_err() { return },
             () = env.sleep_until(send_at), if !is_idle => {}
-            () = env.sleep(LOOK_PAUSE), if is_truncating => {}
+            () = env.sleep(CHECK_INTERVAL_MIN), if is_truncating => {}
         }
     }
 }
@@ -128,7 +128,7 @@ impl MirrorCopier {
                         partition,
                         epoch,
                         note: note.clone(),
-                        noted_at: image.index.next_offset,
+                        note_offset: image.index.next_offset,
                         is_compacted,
                         source_epoch: -1,
                         progress,
@@ -172,7 +172,7 @@ impl MirrorCopier {
             let shared = self.shared.clone();
             let (assigned, _) = self.fetchers.entry(id).or_insert_with(|| {
                 let (assigned, items) = watch::channel(Arc::default());
-                (assigned, OwnedTask::spawn(self.shared.link.env(), fetcher::run(shared, leader, items)))
+                (assigned, AbortOnDropTask::spawn(self.shared.link.env(), fetcher::run(shared, leader, items)))
             });
             assigned.send_replace(Arc::new(items));
         }

@@ -10,11 +10,11 @@ use ottla_admin::mirrors::MirrorProgress;
 use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
 
 /// The lag is reported as unknown when the source has not responded for this long.
-const SILENCE: Duration = Duration::from_secs(5);
+const LAG_UNKNOWN_AFTER: Duration = Duration::from_secs(5);
 
 /// The shortest gap that counts as an interruption of copying, and the minimum time allowed for an uninterrupted copy.
 /// These are lower bounds because no reader could be sure to keep up with a shorter `delete.retention.ms`.
-const BREAK_MS_MIN: i64 = 1000;
+const INTERRUPTION_MS_MIN: i64 = 1000;
 const COPY_MS_MIN: i64 = 3_600_000;
 
 /// The batches that the source sent for a fetch at `from`, and the source's high watermark.
@@ -90,7 +90,7 @@ impl PartitionCopy {
 
     /// True if copying has not been interrupted since the source was verified to have the copied log.
     pub fn is_verified(&self, source_epoch: LeaderEpoch, now: Instant) -> bool {
-        self.verified_in == Some(source_epoch) && self.source_end.is_some_and(|(_, at)| now - at < SILENCE)
+        self.verified_in == Some(source_epoch) && self.source_end.is_some_and(|(_, at)| now - at < LAG_UNKNOWN_AFTER)
     }
 
     /// True once the source has served a fetch.
@@ -99,7 +99,7 @@ impl PartitionCopy {
     }
 
     /// Records that nothing has been copied yet, so nothing can be out of date.
-    pub fn note_empty(&mut self, now_ms: WallMillis) {
+    pub fn record_empty(&mut self, now_ms: WallMillis) {
         self.heard_ms = now_ms;
         self.caught_up_ms = now_ms;
         self.suspect_below = 0;
@@ -114,7 +114,7 @@ impl PartitionCopy {
         retention_ms: i64,
         now_ms: WallMillis,
     ) -> Option<Offset> {
-        let was_away = now_ms - self.heard_ms > retention_ms.max(BREAK_MS_MIN);
+        let was_away = now_ms - self.heard_ms > retention_ms.max(INTERRUPTION_MS_MIN);
         if was_away || now_ms - self.caught_up_ms > retention_ms.max(COPY_MS_MIN) {
             self.suspect_below = self.suspect_below.max(source_end);
         }
@@ -148,7 +148,7 @@ impl PartitionCopy {
 
     /// The progress reported to users, given the high watermark of the copy.
     pub fn report(&self, high_watermark: Offset, now: Instant) -> MirrorProgress {
-        let fresh = self.source_end.filter(|(_, at)| self.error.is_none() && now - *at < SILENCE);
+        let fresh = self.source_end.filter(|(_, at)| self.error.is_none() && now - *at < LAG_UNKNOWN_AFTER);
         MirrorProgress {
             high_watermark,
             source_end: self.source_end.map(|(end, _)| end),

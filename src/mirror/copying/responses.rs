@@ -22,9 +22,9 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 use ottla_base::sabotage;
 use ottla_base::version::LEVEL_EPOCH_JUMPS;
-use ottla_client::{EARLIEST, KafkaClient, LATEST, Visible};
+use ottla_client::{EARLIEST, IsolationLevel, KafkaClient, LATEST};
 use ottla_metadata::gate::levels::finalized_level;
-use ottla_metadata::{ClusterImage, MIRROR_EPOCH_LEAD, MirrorChange, MirrorCure, MirrorFailure, ProducerIdSpace};
+use ottla_metadata::{ClusterImage, MIRROR_EPOCH_LEAD, MirrorChange, MirrorFailure, MirrorRemedy, ProducerIdSpace};
 use ottla_partitions::{Divergence, FetchPosition, FollowerError, missing_offsets};
 use ottla_records::old_formats;
 
@@ -45,7 +45,7 @@ pub struct RequestedPartition<'a> {
     pub at: FetchPosition,
     /// The partition's index among the partitions of its fetcher.
     pub place: usize,
-    pub names_last_epoch: bool,
+    pub sends_last_epoch: bool,
 }
 
 /// Processes the partitions of one fetch response. Work that waits for the disk or for another request is batched at
@@ -59,7 +59,7 @@ pub struct ResponseRound<'a> {
     out_of_range: Vec<&'a RequestedPartition<'a>>,
     /// The partitions that are behind the source's log start offset, with that offset. `diverged` holds those whose
     /// logs have diverged, with the divergence point.
-    overtaken: Vec<(&'a RequestedPartition<'a>, Offset)>,
+    below_log_start: Vec<(&'a RequestedPartition<'a>, Offset)>,
     diverged: Vec<(&'a RequestedPartition<'a>, Divergence)>,
     failures: BTreeMap<TopicId, BTreeMap<PartitionIndex, Option<MirrorFailure>>>,
 }
@@ -73,7 +73,7 @@ impl<'a> ResponseRound<'a> {
             later_starts: Vec::new(),
             raises: Vec::new(),
             out_of_range: Vec::new(),
-            overtaken: Vec::new(),
+            below_log_start: Vec::new(),
             diverged: Vec::new(),
             failures: BTreeMap::new(),
         }
@@ -104,7 +104,9 @@ impl<'a> ResponseRound<'a> {
             let requested = doubted[&name];
             match verdict {
                 Ok(true) => requested.item.progress.lock().verified_in = Some(requested.item.source_epoch),
-                Ok(false) => drop(self.fail(requested, MirrorCure::CopyAnew, another_log(requested.at.from - 1))),
+                Ok(false) => {
+                    drop(self.fail(requested, MirrorRemedy::CopyAnew, log_mismatch_message(requested.at.from - 1)))
+                }
                 Err(why) => self.shared.retry(requested.item, why),
             }
         }
@@ -135,10 +137,10 @@ impl<'a> ResponseRound<'a> {
     pub async fn finish(mut self) {
         self.look_up_ranges().await;
         self.ignore_deposed_leader().await;
-        let overtaken = std::mem::take(&mut self.overtaken);
+        let below_log_start = std::mem::take(&mut self.below_log_start);
         let diverged = std::mem::take(&mut self.diverged);
         let starts: Vec<_> =
-            overtaken.into_iter().filter(|(requested, start)| self.may_skip(requested, *start)).collect();
+            below_log_start.into_iter().filter(|(requested, start)| self.may_skip(requested, *start)).collect();
         let cuts: Vec<_> =
             diverged.into_iter().filter(|(requested, parting)| self.may_truncate(requested, *parting)).collect();
         // A log that is still being written rejects the operation, and gets the same response on the next fetch.
@@ -168,7 +170,7 @@ impl<'a> ResponseRound<'a> {
         }
         let batches = match old_formats::upgrade(sent.clone(), at.last_epoch) {
             Ok(batches) => batches,
-            Err(why) => match old_formats::upgrade(sound_entries(&sent), at.last_epoch) {
+            Err(why) => match old_formats::upgrade(valid_entries(&sent), at.last_epoch) {
                 Ok(batches) if !batches.is_empty() => batches,
                 _ => return Err(self.damaged(requested, &why.to_string())),
             },
@@ -179,13 +181,13 @@ impl<'a> ResponseRound<'a> {
                  delete.retention.ms, and compaction at the source removed offset {offset} before it was copied. Use \
                  --recover to copy the topic from scratch."
             );
-            return Err(self.fail(requested, MirrorCure::CopyAnew, why));
+            return Err(self.fail(requested, MirrorRemedy::CopyAnew, why));
         }
-        self.avoid_producers(&batches).await?;
+        self.await_producer_id_gap(&batches).await?;
         let appended = item.partition.append_mirrored(at, batches.clone()).or_else(|refused| match refused {
             FollowerError::Invalid(_) => item
                 .partition
-                .append_mirrored(at, sound_entries(&batches))
+                .append_mirrored(at, valid_entries(&batches))
                 .ok()
                 .filter(|end| *end > at.from)
                 .ok_or(refused),
@@ -207,7 +209,7 @@ impl<'a> ResponseRound<'a> {
             // on old disks.
             let wanted = Some(first.leader_epoch).filter(|epoch| *epoch < at.epoch.saturating_add(EPOCH_JUMP_MAX));
             self.raises.extend(wanted.map(|epoch| (*item, epoch + MIRROR_EPOCH_LEAD)));
-            return Err(epoch_behind(&link.parts.metadata.image()));
+            return Err(epoch_behind_message(&link.parts.metadata.image()));
         }
         link.status.copied_bytes.fetch_add(batches.len() as u64, Ordering::Relaxed);
         if item.note.accepted.contains_key(&item.partition.index()) {
@@ -221,7 +223,7 @@ impl<'a> ResponseRound<'a> {
     }
 
     /// Waits until this cluster no longer allocates producer ids close to those in these batches.
-    async fn avoid_producers(&mut self, batches: &Bytes) -> Result<(), String> {
+    async fn await_producer_id_gap(&mut self, batches: &Bytes) -> Result<(), String> {
         let ids = ottla_records::batches(batches.clone()).map_while(Result::ok).map(|(header, _)| header.producer_id);
         if let Some(near) = ids.filter(|id| *id >= 0 && !self.producers.is_clear_of(*id)).max() {
             self.shared.link.change(MirrorChange::AvoidProducer(near)).await?;
@@ -238,16 +240,16 @@ impl<'a> ResponseRound<'a> {
         let name = |requested: &RequestedPartition<'_>| requested.item.name();
         let times =
             |time| self.out_of_range.iter().map(|requested| (name(requested), time)).collect::<BTreeMap<_, _>>();
-        let mut starts = self.client.offsets_at(&times(EARLIEST), Visible::Everything).await;
-        let mut ends = self.client.offsets_at(&times(LATEST), Visible::Everything).await;
+        let mut starts = self.client.offsets_at(&times(EARLIEST), IsolationLevel::Everything).await;
+        let mut ends = self.client.offsets_at(&times(LATEST), IsolationLevel::Everything).await;
         for requested in std::mem::take(&mut self.out_of_range) {
             let RequestedPartition { item, at, .. } = requested;
             match (starts.remove(&name(requested)), ends.remove(&name(requested))) {
-                (Some(Ok(start)), _) if start > at.from => self.overtaken.push((requested, start)),
+                (Some(Ok(start)), _) if start > at.from => self.below_log_start.push((requested, start)),
                 (Some(Ok(_)), Some(Ok(end))) if end < at.from => {
                     self.diverged.push((requested, Divergence { epoch: at.last_epoch, end_offset: end }));
                 }
-                (Some(Ok(_)), Some(Ok(_))) if requested.names_last_epoch => {
+                (Some(Ok(_)), Some(Ok(_))) if requested.sends_last_epoch => {
                     item.progress.lock().is_without_epochs = Some(item.source_epoch);
                 }
                 (Some(Err(why)), _) | (_, Some(Err(why))) => self.shared.retry(item, why.into()),
@@ -314,7 +316,7 @@ impl<'a> ResponseRound<'a> {
              {start}. Doing so deletes this cluster's records before that offset.",
             start - 1
         );
-        self.fail(requested, MirrorCure::AcceptLoss, why);
+        self.fail(requested, MirrorRemedy::AcceptLoss, why);
         false
     }
 
@@ -335,10 +337,10 @@ impl<'a> ResponseRound<'a> {
         }
         let (cure, effect) = match is_tiered {
             true => (
-                MirrorCure::CopyAnew,
+                MirrorRemedy::CopyAnew,
                 "delete this cluster's copy of the topic and copy it again, because tiered data cannot be truncated",
             ),
-            false => (MirrorCure::AcceptLoss, "delete those records from this cluster too"),
+            false => (MirrorRemedy::AcceptLoss, "delete those records from this cluster too"),
         };
         let why = format!(
             "The source lost offsets {first} to {}, possibly in an unclean leader election. This cluster still has \
@@ -360,13 +362,13 @@ impl<'a> ResponseRound<'a> {
         }
         drop(progress);
         let cure = "Use --recover to retry, for example after the source elects a leader with an intact copy.";
-        self.fail(requested, MirrorCure::Retry, format!("{why}. {cure}"))
+        self.fail(requested, MirrorRemedy::Retry, format!("{why}. {cure}"))
     }
 
     fn fail(
         &mut self,
         RequestedPartition { item, at, .. }: &RequestedPartition<'_>,
-        cure: MirrorCure,
+        cure: MirrorRemedy,
         why: String,
     ) -> String {
         if item.progress.lock().error.as_ref() != Some(&why) {
@@ -379,14 +381,14 @@ impl<'a> ResponseRound<'a> {
     }
 }
 
-fn another_log(offset: Offset) -> String {
+fn log_mismatch_message(offset: Offset) -> String {
     format!(
         "The source's records at offset {offset} differ from the copied records: the source topic was recreated or \
          restored. Use --recover to copy the topic from scratch, or --stop --force to keep the existing copy."
     )
 }
 
-fn epoch_behind(image: &ClusterImage) -> String {
+fn epoch_behind_message(image: &ClusterImage) -> String {
     let pace = match finalized_level(image) < LEVEL_EPOCH_JUMPS {
         true => {
             ", which can take hours after a recovery of the source. To avoid the wait, run `ottla upgrade finalize`"
@@ -412,14 +414,14 @@ fn hidden(
 ) -> Option<Offset> {
     let mut progress = item.progress.lock();
     if at.last_epoch < 0 {
-        progress.note_empty(now_ms);
+        progress.record_empty(now_ms);
     }
     let retention_ms = item.is_compacted.then(|| item.partition.settings().delete_retention_ms)?;
     progress.hidden(SourceBatches { from: at.from, batches, source_end }, retention_ms, now_ms)
 }
 
 /// The entries of a log, in any message format, that precede the first entry with an invalid checksum.
-fn sound_entries(log: &Bytes) -> Bytes {
+fn valid_entries(log: &Bytes) -> Bytes {
     // An entry begins with its offset and the length of the rest.
     let entry = |from: usize| {
         let length = usize::try_from(i32::from_be_bytes(*log.get(from + 8..)?.first_chunk()?)).ok()?;

@@ -11,12 +11,12 @@ use futures_util::future::join_all;
 use crate::link::MirrorLink;
 use ottla_admin::mirrors::FailbackPhase;
 use ottla_base::ids::{Offset, PartitionIndex};
-use ottla_client::{EARLIEST, PartitionName, Visible};
+use ottla_client::{EARLIEST, IsolationLevel, PartitionName};
 use ottla_metadata::{
-    ClusterImage, Failback, MirrorChange, MirrorCure, MirrorEdit, MirrorFailure, MirroredTopic, ResourceKind, Topic,
+    ClusterImage, Failback, MirrorChange, MirrorEdit, MirrorFailure, MirrorRemedy, MirroredTopic, ResourceKind, Topic,
     edit_mirror,
 };
-use ottla_partitions::{Partition, unlevel_replicas};
+use ottla_partitions::{Partition, replicas_not_at_end};
 
 /// Enough space for the markers of about 800 transactions, which follow the cutover offset at the source.
 const MARKERS_BYTES: i32 = 64 << 10;
@@ -59,7 +59,8 @@ async fn find_aborted(link: &MirrorLink, led: &[Arc<Partition>], cuts: &BTreeMap
     let unknown = led.iter().filter_map(|it| Some((PartitionName::new(it.topic(), it.index()), progress(it)?)));
     let unknown: BTreeMap<_, _> = unknown.filter(|(_, progress)| progress.lock().aborted_from.is_none()).collect();
     let wanted = unknown.keys().map(|name| (name.clone(), (cuts[&name.partition], MARKERS_BYTES))).collect();
-    let fetched = Box::pin(link.source.fetch_many(&wanted, Visible::Committed, link.settings.response_bytes_max)).await;
+    let fetched =
+        Box::pin(link.source.fetch_many(&wanted, IsolationLevel::Committed, link.settings.response_bytes_max)).await;
     for (name, fetched) in fetched {
         let (Some(progress), Ok(fetched)) = (unknown.get(&name), fetched) else { continue };
         let cut = cuts[&name.partition];
@@ -85,7 +86,7 @@ async fn lacking_starts(
     let starts = led.iter().filter_map(|it| Some((it.index(), it.mirror_position()?.log_start)));
     let starts: BTreeMap<_, _> = starts.filter(|(_, start)| *start > 0).collect();
     let times = starts.keys().map(|index| (PartitionName::new(topic, *index), time)).collect();
-    let kept = Box::pin(link.source.offsets_at(&times, Visible::Everything)).await.into_iter();
+    let kept = Box::pin(link.source.offsets_at(&times, IsolationLevel::Everything)).await.into_iter();
     kept.map(|(name, kept)| (name.partition, kept.ok().map(|it| (0..starts[&name.partition]).contains(&it)))).collect()
 }
 
@@ -108,7 +109,7 @@ async fn step(link: &MirrorLink, topic: &Topic, partition: &Arc<Partition>, phas
             "The log diverges from the source at offset {cut}, but tiered data cannot be truncated. Use --recover to \
              recreate the topic here and copy it again."
         );
-        let failure = MirrorFailure { cure: MirrorCure::CopyAnew, at: at.from, why };
+        let failure = MirrorFailure { cure: MirrorRemedy::CopyAnew, at: at.from, why };
         let failures = BTreeMap::from([(partition.index(), Some(failure))]);
         // The next iteration retries.
         let _ = link.change(MirrorChange::Fail { topic: topic.id.0, failures }).await;
@@ -118,7 +119,7 @@ async fn step(link: &MirrorLink, topic: &Topic, partition: &Arc<Partition>, phas
         return false;
     }
     let replicas = topic.partition(partition.index()).map_or(&[][..], |it| &it.replicas);
-    let awaited = unlevel_replicas(partition, replicas);
+    let awaited = replicas_not_at_end(partition, replicas);
     let why = |id| {
         format!(
             "failback is waiting for the replica on broker {id} to truncate its log. If that broker is permanently \

@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::notices::{Area, Notices, named};
+use super::notices::{NoticeCategory, Notices, named};
 use super::origins;
 use super::user_history::SeenSalts;
 use crate::link::MirrorLink;
@@ -15,12 +15,12 @@ use ottla_admin::mirrors::MirrorNotice;
 use ottla_admin::standby::UserCredential;
 use ottla_base::error::ErrorCode;
 use ottla_client::migration::{is_cluster_fence, may_be_fence};
-use ottla_client::{KafkaClient, QuotaKind, QuotaOwner};
+use ottla_client::{ClientQuotaEntity, KafkaClient, QuotaEntityType};
 use ottla_metadata::{Failback, MirrorChange, MirroredTopic, credentials_of, mirrored_copies};
 use ottla_security::acl::{Acl, AclFilter, PatternType, Permission, ResourcePattern, ResourceType};
 
 /// The maximum number of ACLs that one request creates or deletes.
-const ACLS_AT_ONCE: usize = 1000;
+const ACLS_PER_REQUEST: usize = 1000;
 const EXCLUDE: &str = "use --alter to add it to acls.exclude";
 
 /// The note prefixes for each kind of copied resource.
@@ -46,7 +46,7 @@ pub const UNSHARED: &str = "Unshared ";
 
 /// Updates the notes that a later sync round could no longer determine.
 pub async fn prepare(link: &MirrorLink, local: &KafkaClient) -> Result<(), String> {
-    note_initial_state(link).await?;
+    record_initial_state(link).await?;
     let before = mirrored_copies(&link.parts.metadata.image(), &link.name);
     if before.iter().any(|note| note.starts_with(HANDED_OVER)) && is_second_attempt(link) {
         return take_back(link, local, Vec::new()).await;
@@ -57,7 +57,7 @@ pub async fn prepare(link: &MirrorLink, local: &KafkaClient) -> Result<(), Strin
     let unshared = |note: String| note.strip_prefix(SHARED).unwrap_or(&note).to_owned();
     // Without the bare prefix, the next start looks for revocations again.
     let notes = before.into_iter().filter(|note| note != REVOKED).map(unshared);
-    let (own, kept): (Vec<String>, Vec<String>) = notes.partition(|note| is_of_a_copy(note));
+    let (own, kept): (Vec<String>, Vec<String>) = notes.partition(|note| is_copy_note(note));
     if own.is_empty() {
         return note(link, "", kept.into_iter()).await;
     }
@@ -70,10 +70,10 @@ pub async fn prepare(link: &MirrorLink, local: &KafkaClient) -> Result<(), Strin
 }
 
 /// Records, once, what both clusters had before the mirror was created.
-pub async fn note_initial_state(link: &MirrorLink) -> Result<(), String> {
+pub async fn record_initial_state(link: &MirrorLink) -> Result<(), String> {
     // Any error is reported later, when ACLs are copied.
-    let _ = note_older_denials(link).await;
-    origins::note_once(link).await
+    let _ = record_older_denials(link).await;
+    origins::record_origins_once(link).await
 }
 
 /// During a failback, makes everything that either cluster had copied from the other follow the source again, including
@@ -82,15 +82,15 @@ pub async fn take_back(link: &MirrorLink, local: &KafkaClient, copies: Vec<Strin
     let present = present(link, local).await?;
     let before = mirrored_copies(&link.parts.metadata.image(), &link.name);
     let (handed, kept): (Vec<String>, Vec<String>) = before.into_iter().partition(|it| it.starts_with(HANDED_OVER));
-    let all = handed.iter().chain(&copies).map(|note| unmarked(note));
-    let own = all.filter(|it| is_of_a_copy(it) && !is_deleted(it, &present)).map(str::to_owned);
+    let all = handed.iter().chain(&copies).map(|note| strip_note_prefix(note));
+    let own = all.filter(|it| is_copy_note(it) && !is_deleted(it, &present)).map(str::to_owned);
     let notes = BTreeSet::from_iter(own.chain(kept).chain(revoked(&copies, &present)));
     note(link, "", notes.into_iter()).await
 }
 
 /// Keeps the mirror from copying back the ACLs and users that this cluster has deleted. Unlike [`take_back`], it leaves
 /// the others under this cluster's control.
-pub async fn note_revoked(link: &MirrorLink, local: &KafkaClient, copies: &[String]) -> Result<(), String> {
+pub async fn record_revoked(link: &MirrorLink, local: &KafkaClient, copies: &[String]) -> Result<(), String> {
     let present = present(link, local).await?;
     note(link, REVOKED, made(link, REVOKED).into_iter().chain(revoked(copies, &present))).await
 }
@@ -131,7 +131,7 @@ pub async fn local_acls(local: &KafkaClient) -> Result<Vec<Acl>, String> {
 /// The notes for those of the source's `copies` that are not `present` here.
 pub fn revoked(copies: &[String], present: &BTreeSet<String>) -> Vec<String> {
     let compared = SeenSalts::read(copies);
-    let known = copies.iter().chain(compared.keys()).map(|note| unmarked(note));
+    let known = copies.iter().chain(compared.keys()).map(|note| strip_note_prefix(note));
     let deleted = known.filter(|note| is_deleted(note, present));
     let looked_for = (!copies.is_empty()).then_some("");
     deleted.chain(looked_for).map(|note| format!("{REVOKED}{note}")).collect()
@@ -141,7 +141,7 @@ fn is_deleted(note: &str, present: &BTreeSet<String>) -> bool {
     (note.starts_with(ACL) || note.starts_with(USER)) && !present.contains(note)
 }
 
-pub fn unmarked(note: &str) -> &str {
+pub fn strip_note_prefix(note: &str) -> &str {
     [HANDED_OVER, SHARED, UNMATCHED].iter().find_map(|mark| note.strip_prefix(mark)).unwrap_or(note)
 }
 
@@ -157,12 +157,12 @@ pub fn user_note(credential: &UserCredential) -> String {
     format!("{USER}{} {}", credential.mechanism, credential.user)
 }
 
-fn is_of_a_copy(note: &str) -> bool {
+fn is_copy_note(note: &str) -> bool {
     [ACL, QUOTA, USER].iter().any(|kind| note.starts_with(kind))
 }
 
 /// Records, once, the source's Deny ACLs that look like a producer fence for the cutover but predate the mirror.
-async fn note_older_denials(link: &MirrorLink) -> Result<(), String> {
+async fn record_older_denials(link: &MirrorLink) -> Result<(), String> {
     if link.settings.acls.is_empty() || !made(link, OLDER).is_empty() {
         return Ok(());
     }
@@ -181,13 +181,13 @@ pub fn has_stopped_all(link: &MirrorLink) -> bool {
 }
 
 pub async fn copy(link: &MirrorLink, local: &KafkaClient) -> Result<(), MirrorNotice> {
-    let mut notices = Notices::of(Area::Acls);
+    let mut notices = Notices::of(NoticeCategory::Acls);
     if has_stopped_all(link) {
-        return notices.publish(link).and(Notices::of(Area::Quotas).publish(link));
+        return notices.publish(link).and(Notices::of(NoticeCategory::Quotas).publish(link));
     }
     copy_acls(link, local, &mut notices).await.unwrap_or_else(|why| notices.fail(None, why));
     let acls = notices.publish(link);
-    let mut notices = Notices::of(Area::Quotas);
+    let mut notices = Notices::of(NoticeCategory::Quotas);
     copy_quotas(link, local, &mut notices).await.unwrap_or_else(|why| notices.fail(None, why));
     acls.and(notices.publish(link))
 }
@@ -254,10 +254,10 @@ async fn copy_acls(link: &MirrorLink, local: &KafkaClient, notices: &mut Notices
     report_unmatched(link, surplus, is_compared, notices).await?;
     let gone: Vec<AclFilter> = gone.into_iter().map(AclFilter::exactly).collect();
     note(link, ACL, made.iter().cloned().chain(new.iter().map(Acl::to_string))).await?;
-    for acls in new.chunks(ACLS_AT_ONCE) {
+    for acls in new.chunks(ACLS_PER_REQUEST) {
         local.create_acls(acls).await?;
     }
-    for filters in gone.chunks(ACLS_AT_ONCE) {
+    for filters in gone.chunks(ACLS_PER_REQUEST) {
         local.delete_acls_of(filters).await?;
     }
     let (own, shared): (Vec<&Acl>, Vec<&Acl>) =
@@ -292,7 +292,7 @@ async fn report_unmatched(
     notices: &mut Notices,
 ) -> Result<(), String> {
     let notes = mirrored_copies(&link.parts.metadata.image(), &link.name);
-    let known = BTreeSet::from_iter(notes.iter().map(|note| unmarked(note)));
+    let known = BTreeSet::from_iter(notes.iter().map(|note| strip_note_prefix(note)));
     surplus.retain(|acl| known.contains(acl.to_string().as_str()));
     if let Some(acls) = named(surplus.iter().copied().filter(is_compared)) {
         let why = format!("the source may have deleted {acls}, which this cluster still has");
@@ -316,17 +316,18 @@ async fn copy_quotas(link: &MirrorLink, local: &KafkaClient, notices: &mut Notic
         Err(why) if why.code() == ErrorCode::UnsupportedVersion => return Ok(()),
         Err(why) if why.code() == ErrorCode::ClusterAuthorizationFailed => {
             notices.add(
-                Area::Quotas.error(None, format!("{why}; copying quotas requires DescribeConfigs on the cluster")),
+                NoticeCategory::Quotas
+                    .error(None, format!("{why}; copying quotas requires DescribeConfigs on the cluster")),
                 false,
             );
             return Ok(());
         }
         described => described?,
     };
-    wanted.retain(|owner, _| owner.0.get(&QuotaKind::ClientId) != Some(&Some(link.settings.client_id.clone())));
+    wanted.retain(|owner, _| owner.0.get(&QuotaEntityType::ClientId) != Some(&Some(link.settings.client_id.clone())));
     let has = local.describe_quotas().await?;
     let made = made(link, QUOTA);
-    let mut own: BTreeMap<&QuotaOwner, Vec<(&str, Option<f64>)>> = BTreeMap::new();
+    let mut own: BTreeMap<&ClientQuotaEntity, Vec<(&str, Option<f64>)>> = BTreeMap::new();
     for owner in wanted.keys().chain(has.keys()).collect::<BTreeSet<_>>() {
         let [theirs, ours] = [&wanted, &has].map(|quotas| quotas.get(owner));
         if ours.is_some() && !made.contains(&quota_note(owner)) {
@@ -362,8 +363,8 @@ fn is_of_stopped_topics(pattern: &ResourcePattern, topics: &BTreeMap<String, boo
     pattern.resource_type == ResourceType::Topic && meant.peek().is_some() && meant.all(|(_, is_copied)| !is_copied)
 }
 
-fn quota_note(QuotaOwner(parts): &QuotaOwner) -> String {
-    let part = |(kind, name): (&QuotaKind, &Option<String>)| match name {
+fn quota_note(ClientQuotaEntity(parts): &ClientQuotaEntity) -> String {
+    let part = |(kind, name): (&QuotaEntityType, &Option<String>)| match name {
         Some(name) => format!(" {}={}:{name}", kind.name(), name.len()),
         None => format!(" {}", kind.name()),
     };

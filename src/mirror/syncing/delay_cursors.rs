@@ -9,7 +9,7 @@ use super::ends::{PartitionEnds, known_ends};
 use super::offset_writer::GroupRound;
 use crate::link::MirrorLink;
 use ottla_base::ids::Offset;
-use ottla_client::{KafkaClient, LATEST, PartitionName, StoredCommit, StoredCommits, Visible};
+use ottla_client::{IsolationLevel, KafkaClient, LATEST, PartitionName, StoredCommit, StoredCommits};
 use ottla_config::queues::delay_target;
 use ottla_metadata::{MirroredTopic, ResourceKind};
 
@@ -80,6 +80,6 @@ impl HeldCursors {
 /// A forced cutover aborts the transactions that are open in the copy, so only the last stable offset counts.
 async fn stable_ends(local: &KafkaClient, partitions: &[PartitionName]) -> PartitionEnds {
     let times = partitions.iter().map(|name| (name.clone(), LATEST)).collect();
-    let found = local.offsets_at(&times, Visible::Committed).await;
+    let found = local.offsets_at(&times, IsolationLevel::Committed).await;
     found.into_iter().filter_map(|(name, end)| Some((name, end.ok()?))).collect()
 }

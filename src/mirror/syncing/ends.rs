@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use super::notices::Area;
+use super::notices::NoticeCategory;
 use crate::link::MirrorLink;
 use ottla_admin::mirrors::MirrorNotice;
 use ottla_base::ids::{Offset, WallMillis};
-use ottla_client::{KafkaClient, LATEST, PartitionName, Visible};
+use ottla_client::{IsolationLevel, KafkaClient, LATEST, PartitionName};
 use ottla_metadata::{Failback, MirrorChange, MirroredTopic, ResourceKind, Topic};
 
 /// Offsets by partition.
@@ -15,7 +15,7 @@ pub type PartitionEnds = BTreeMap<PartitionName, Offset>;
 
 /// For each compacted topic, a mark: a timestamp and the source's end offsets at that time.
 #[derive(Default)]
-pub struct CatchUpMarks(BTreeMap<String, (WallMillis, PartitionEnds)>);
+pub struct CatchUpCheckpoints(BTreeMap<String, (WallMillis, PartitionEnds)>);
 
 pub fn partitions_of(topic: &Topic) -> impl Iterator<Item = PartitionName> {
     (0..).zip(&topic.partitions).map(|(index, _)| PartitionName::new(&topic.name, index))
@@ -24,7 +24,7 @@ pub fn partitions_of(topic: &Topic) -> impl Iterator<Item = PartitionName> {
 /// The high watermarks of the given partitions, omitting those that the cluster does not report.
 pub async fn known_ends(client: &KafkaClient, partitions: &[PartitionName]) -> PartitionEnds {
     let times = partitions.iter().map(|name| (name.clone(), LATEST)).collect();
-    let found = client.offsets_at(&times, Visible::Everything).await;
+    let found = client.offsets_at(&times, IsolationLevel::Everything).await;
     found.into_iter().filter_map(|(name, end)| Some((name, end.ok()?))).collect()
 }
 
@@ -32,12 +32,12 @@ pub async fn known_ends(client: &KafkaClient, partitions: &[PartitionName]) -> P
 pub async fn source_ends(
     link: &MirrorLink,
     partitions: &[PartitionName],
-    of: Visible,
+    of: IsolationLevel,
 ) -> Result<PartitionEnds, MirrorNotice> {
     let times = partitions.iter().map(|name| (name.clone(), LATEST)).collect();
     let found = link.source.offsets_at(&times, of).await.into_iter();
     let unknown = |name: &PartitionName, why| {
-        Area::Source.error(
+        NoticeCategory::Source.error(
             Some(&name.topic),
             format!("cannot get the end offset of partition {} from the source: {why}", name.partition),
         )
@@ -45,7 +45,7 @@ pub async fn source_ends(
     found.map(|(name, end)| end.map_err(|why| unknown(&name, why)).map(|end| (name, end))).collect()
 }
 
-impl CatchUpMarks {
+impl CatchUpCheckpoints {
     /// Stores the timestamp of each mark that the copy has reached. A topic gets a new mark after a quarter of its
     /// `delete.retention.ms`, so that its next leader can determine whether tombstones may have been removed.
     pub async fn advance(&mut self, link: &MirrorLink, local: &KafkaClient) {

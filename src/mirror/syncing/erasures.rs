@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::access::{UNSHARED, made, note};
 use super::divergence::DivergedEpochs;
-use super::notices::{Area, Notices};
+use super::notices::{NoticeCategory, Notices};
 use crate::link::MirrorLink;
 use crate::source::SourceView;
 use ottla_admin::jobs::{JobAction, JobDetails, JobPage, JobPageRequest, from_hex};
@@ -19,7 +19,7 @@ use ottla_metadata::{MirrorEdit, MirroredTopic, NewJob, ResourceKind, edit_mirro
 const LAST: &str = "Erasures ";
 /// Up to this many jobs are submitted without checking whether this cluster already has them. A new mirror also starts
 /// this many jobs back.
-const FEW: u32 = 20;
+const UNCHECKED_JOBS_MAX: u32 = 20;
 
 /// Skips the source's older jobs before the first topic is copied, because the source has already removed the records
 /// that they erase.
@@ -29,7 +29,7 @@ pub async fn skip_history(link: &MirrorLink) {
         && let Ok(list) = link.source.orders(Some(0)).await
     {
         // Without the note, all jobs are repeated.
-        let _ = note_last(link, list.in_effect.saturating_sub(FEW)).await;
+        let _ = record_last_job(link, list.in_effect.saturating_sub(UNCHECKED_JOBS_MAX)).await;
     }
 }
 
@@ -41,7 +41,7 @@ pub async fn copy(link: &MirrorLink, local: &KafkaClient, view: &SourceView) -> 
     // The source hides the jobs of a topic that it hides.
     let mut copies = MirroredTopic::existing(&image, &link.name).filter(|(_, it)| it.is_closed() && !it.is_orphan());
     let sees_all = copies.all(|(topic, _)| view.topics.contains_key(&*topic.name));
-    let mut notices = Notices::of(Area::Erasures);
+    let mut notices = Notices::of(NoticeCategory::Erasures);
     for note in made(link, UNSHARED) {
         let why = "the source missed an erasure: the erasure job ran only in this cluster, so the erased records may \
              still be readable at the source. Run the same erasure on the source cluster, unless you already have";
@@ -152,7 +152,7 @@ async fn repeat(
     loop {
         let JobPage { orders: jobs, next, .. } = page(&link.source, &requested).await?;
         // After a failover, the source also has the jobs that it has copied from here.
-        if known.is_none() && !jobs.is_empty() && (last == 0 || jobs.len() > FEW as usize) {
+        if known.is_none() && !jobs.is_empty() && (last == 0 || jobs.len() > UNCHECKED_JOBS_MAX as usize) {
             known = Some(salts(local, &requested.topics).await?);
         }
         for job in &jobs {
@@ -166,7 +166,7 @@ async fn repeat(
             return Ok(());
         };
         if is_noted {
-            note_last(link, seen).await?;
+            record_last_job(link, seen).await?;
         }
         if next.is_none() {
             return Ok(());
@@ -175,7 +175,7 @@ async fn repeat(
     }
 }
 
-async fn note_last(link: &MirrorLink, id: u32) -> Result<(), String> {
+async fn record_last_job(link: &MirrorLink, id: u32) -> Result<(), String> {
     note(link, LAST, [format!("{LAST}{id} {}", link.settings.erasures_text)].into_iter()).await
 }
 

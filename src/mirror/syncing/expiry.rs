@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use super::groups::GroupCopier;
-use super::notices::{Area, Notices};
+use super::notices::{NoticeCategory, Notices};
 use crate::link::MirrorLink;
 use ottla_admin::mirrors::{MirrorNotice, RetentionForecast};
 use ottla_base::ids::DELAY_GROUP_PREFIX;
@@ -15,7 +15,7 @@ use ottla_client::{KafkaClient, PartitionName};
 /// Publishes notices about skipped and expiring records. They never block a cutover.
 pub async fn announce(link: &MirrorLink, local: &KafkaClient, groups: &GroupCopier) {
     let Ok(all) = local.mirrors().await else { return };
-    let mut notices = Notices::of(Area::Retention);
+    let mut notices = Notices::of(NoticeCategory::Retention);
     let mut forecasts = BTreeMap::new();
     for topic in all.mirrors.iter().filter(|mirror| mirror.name == link.name).flat_map(|mirror| &mirror.topics) {
         let reported = || topic.partitions.iter().filter_map(|it| Some((it.partition, it.progress.as_ref()?)));
@@ -46,7 +46,7 @@ pub async fn announce(link: &MirrorLink, local: &KafkaClient, groups: &GroupCopi
                 counted(unread, "record"),
                 limits.remedy()
             );
-            let notice = Area::Retention.error(Some(topic), text);
+            let notice = NoticeCategory::Retention.error(Some(topic), text);
             notices.add(MirrorNotice { is_error: false, group: Some(group.to_owned()), ..notice }, false);
         }
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::access::{REVOKED, UNFINISHED};
 use super::ends::known_ends;
-use super::notices::{Area, Notices};
+use super::notices::{NoticeCategory, Notices};
 use super::{access, divergence, erasures, origins, topic_settings};
 use crate::link::MirrorLink;
 use crate::source::SourceView;
@@ -14,11 +14,11 @@ use ottla_admin::mirrors::MirrorNotice;
 use ottla_admin::standby::{Takeover, TakeoverRequest};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{DELAY_GROUP_PREFIX, Offset};
-use ottla_client::{Destination, GroupFamily, KafkaClient, PartitionName, StoredCommit};
+use ottla_client::{Destination, KafkaClient, ListedGroupType, PartitionName, StoredCommit};
 use ottla_config::queues::cursor_metadata_at;
 use ottla_metadata::{ClusterImage, Failback, MirrorEdit, MirroredTopic, Topic, edit_mirror};
 
-const GROUPS_AT_ONCE: usize = 256;
+const GROUPS_PER_BATCH: usize = 256;
 
 /// The topics of a mirror that are in a failback.
 pub fn running<'a>(image: &'a ClusterImage, mirror: &'a str) -> impl Iterator<Item = (&'a Topic, Failback)> {
@@ -33,7 +33,7 @@ pub fn awaits_access(link: &MirrorLink) -> bool {
 /// Runs the failback steps that are due. A failed step is reported as a notice, and retried in the next round.
 pub async fn advance(link: &MirrorLink, local: &KafkaClient, view: &SourceView) {
     let image = link.parts.metadata.image();
-    let mut notices = Notices::of(Area::Failback);
+    let mut notices = Notices::of(NoticeCategory::Failback);
     let topics: Vec<_> = running(&image, &link.name).collect();
     let within = |phase| topics.iter().filter(move |(_, it)| it.phase == phase);
     let names = |phase| Vec::from_iter(within(phase).map(|(topic, _)| topic.name.to_string()));
@@ -42,8 +42,8 @@ pub async fn advance(link: &MirrorLink, local: &KafkaClient, view: &SourceView) 
         edited.await.map_err(|why| why.to_string())
     };
     let steps = async {
-        note_unfinished(link, &completed(link, &image), false).await?;
-        note_running(link).await?;
+        record_unfinished(link, &completed(link, &image), false).await?;
+        record_running(link).await?;
         if within(Erasing).next().is_some() {
             let takeover = takeover(link).await?;
             let epochs = divergence::check(link, local, cuts(within(Erasing)), &takeover).await?;
@@ -74,14 +74,14 @@ pub async fn advance(link: &MirrorLink, local: &KafkaClient, view: &SourceView) 
 }
 
 /// Notes the topics that are in a failback, so that [`finish_abandoned`] knows them even after they are deleted.
-pub async fn note_running(link: &MirrorLink) -> Result<(), String> {
+pub async fn record_running(link: &MirrorLink) -> Result<(), String> {
     let names = Vec::from_iter(running(&link.parts.metadata.image(), &link.name).map(|(it, _)| it.name.to_string()));
-    note_unfinished(link, &names, true).await
+    record_unfinished(link, &names, true).await
 }
 
 /// Repeats the erasure step for those of the topics whose diverged records are waiting to be saved. Either cluster may
 /// have run an erasure since.
-pub async fn check_again(link: &MirrorLink, names: &[String]) -> Result<(), String> {
+pub async fn recheck_erasures(link: &MirrorLink, names: &[String]) -> Result<(), String> {
     let image = link.parts.metadata.image();
     let names = BTreeSet::from_iter(names.iter().map(String::as_str));
     let is_due = |(topic, it): &(&Topic, Failback)| it.phase == Saving && names.contains(&*topic.name);
@@ -114,12 +114,12 @@ pub async fn finish_abandoned(link: &MirrorLink, local: &KafkaClient) -> Result<
     let copied = Vec::from_iter(abandoned.iter().copied().filter(is_copied).map(str::to_owned));
     if !copied.is_empty() {
         origins::begin_failback(link, local, takeover(link).await?.copies).await?;
-        return note_unfinished(link, &copied, false).await;
+        return record_unfinished(link, &copied, false).await;
     }
     if abandoned.is_empty() || access::has_stopped_all(link) || access::made(link, REVOKED).contains(REVOKED) {
         return Ok(());
     }
-    access::note_revoked(link, local, &takeover(link).await?.copies).await
+    access::record_revoked(link, local, &takeover(link).await?.copies).await
 }
 
 /// The topics that are noted as unfinished although all their partitions have been truncated.
@@ -129,7 +129,7 @@ fn completed(link: &MirrorLink, image: &ClusterImage) -> Vec<String> {
     topics.filter(|topic| Failback::is_complete(image, topic)).map(|topic| topic.name.to_string()).collect()
 }
 
-async fn note_unfinished(link: &MirrorLink, topics: &[String], is_unfinished: bool) -> Result<(), String> {
+async fn record_unfinished(link: &MirrorLink, topics: &[String], is_unfinished: bool) -> Result<(), String> {
     if topics.is_empty() {
         return Ok(());
     }
@@ -168,7 +168,7 @@ async fn rewind_groups(
     let stable = Default::default();
     let ends = known_ends(local, &Vec::from_iter(cuts.keys().cloned())).await;
     let has_diverged = cuts.iter().any(|(name, cut)| ends.get(name).is_none_or(|end| end > cut));
-    for groups in groups.chunks(GROUPS_AT_ONCE) {
+    for groups in groups.chunks(GROUPS_PER_BATCH) {
         let own = local.commits_of_groups(groups, &stable).await;
         let theirs = link.source.commits_of_groups(groups, &stable).await;
         for ((group, own), theirs) in groups.iter().zip(own).zip(theirs) {
@@ -186,7 +186,7 @@ async fn rewind_groups(
             // Setting the start offset also makes a share group forget its acknowledgements of diverged records.
             // Likewise, a delay topic forgets the deliveries that are truncated from its target.
             let is_cursor = group.id.starts_with(DELAY_GROUP_PREFIX);
-            let is_reset = group.family == GroupFamily::Share || (is_cursor && has_diverged);
+            let is_reset = group.family == ListedGroupType::Share || (is_cursor && has_diverged);
             let is_due = |to: Offset, at: Offset| to < at || (is_reset && at >= 0);
             let ahead = own.iter().filter_map(|(name, it)| {
                 Some((name.clone(), limit(name).filter(|to| is_due(*to, it.offset))?.min(it.offset)))
@@ -198,7 +198,7 @@ async fn rewind_groups(
             };
             let codes = match group.family {
                 _ if offsets.is_empty() => continue,
-                GroupFamily::Share => local.alter_share_offsets(&group.id, &offsets).await,
+                ListedGroupType::Share => local.alter_share_offsets(&group.id, &offsets).await,
                 _ => local.alter_commits(&group.id, &offsets.iter().map(commit).collect()).await,
             };
             if let Some(code) =
@@ -206,7 +206,10 @@ async fn rewind_groups(
             {
                 let why =
                     format!("cannot rewind the group's offsets ({}): stop its members in this cluster", code.name());
-                notices.add(MirrorNotice { group: Some(group.id.clone()), ..Area::Failback.error(None, why) }, true);
+                notices.add(
+                    MirrorNotice { group: Some(group.id.clone()), ..NoticeCategory::Failback.error(None, why) },
+                    true,
+                );
             }
         }
     }

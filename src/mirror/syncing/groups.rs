@@ -12,9 +12,9 @@ use futures_util::future::join_all;
 use super::access::has_stopped_all;
 use super::delay_cursors::{HeldCursors, TopicCursors};
 use super::ends::known_ends;
-use super::notices::{Area, Notices};
+use super::notices::{NoticeCategory, Notices};
 use super::offset_guard::OffsetGuard;
-use super::offset_writer::{GroupRound, LeftOffsets, OffsetWriter, SeenGroup};
+use super::offset_writer::{GroupRound, OffsetWriter, SkippedOffsets, SourceGroupState};
 use super::topic_settings::alter;
 use crate::link::MirrorLink;
 use crate::source::SourceView;
@@ -24,17 +24,17 @@ use ottla_base::ids::DELAY_GROUP_PREFIX;
 use ottla_base::phrases::counted;
 use ottla_base::sabotage;
 use ottla_client::migration::share_positions;
-use ottla_client::{ConfigResource, ConfigSource, GroupFamily, GroupListing, KafkaClient, StoredCommits};
+use ottla_client::{ConfigResource, ConfigSource, GroupListing, KafkaClient, ListedGroupType, StoredCommits};
 use ottla_metadata::{MirroredTopic, ResourceKind};
 
-const GROUPS_AT_ONCE: usize = 64;
-const RESOLVE: &str = "To use the source's offsets, stop the group's members in this cluster and run `ottla groups \
-                       delete`. To keep this cluster's offsets, use --alter to add the group to groups.exclude";
+const GROUPS_PER_BATCH: usize = 64;
+const CONFLICT_ADVICE: &str = "To use the source's offsets, stop the group's members in this cluster and run `ottla \
+                       groups delete`. To keep this cluster's offsets, use --alter to add the group to groups.exclude";
 
 /// What this broker has seen of the source's groups.
 #[derive(Default)]
 pub struct GroupCopier {
-    groups: BTreeMap<String, SeenGroup>,
+    groups: BTreeMap<String, SourceGroupState>,
     /// The topic ids of the copies. When a copy is recreated, its group offsets are deleted with it.
     topics: BTreeSet<u128>,
     guard: OffsetGuard,
@@ -51,16 +51,16 @@ impl GroupCopier {
         if round == GroupRound::Last && sabotage::on(sabotage::LastOffsetsUncopied) {
             return Ok(());
         }
-        let mut notices = Notices::of(Area::Groups);
+        let mut notices = Notices::of(NoticeCategory::Groups);
         self.guard.begin_round(&copied_topics(link));
         match self.read(link, local, round, &mut notices).await {
             Ok(_) => self.write(link, local, round, &mut notices).await,
             Err(why) => {
-                self.note_outage();
+                self.record_outage();
                 notices.fail(None, why);
             }
         }
-        self.announce_repeats(link, &mut notices).await;
+        self.report_redeliveries(link, &mut notices).await;
         if !has_stopped_all(link) {
             copy_settings(link, local, &mut notices).await.unwrap_or_else(|why| notices.fail(None, why));
         }
@@ -68,9 +68,9 @@ impl GroupCopier {
         notices.publish(link)
     }
 
-    /// See [`OffsetGuard::note_outage`].
-    pub fn note_outage(&mut self) {
-        self.guard.note_outage();
+    /// See [`OffsetGuard::record_outage`].
+    pub fn record_outage(&mut self) {
+        self.guard.record_outage();
     }
 
     /// The groups of the source, with their offsets in the topics that are copied.
@@ -80,8 +80,8 @@ impl GroupCopier {
 
     /// Reports how many records each share group may receive again. The source does not report which records after the
     /// start offset a share group has completed.
-    async fn announce_repeats(&self, link: &MirrorLink, notices: &mut Notices) {
-        for seen in self.groups.values().filter(|seen| seen.listing.family == GroupFamily::Share) {
+    async fn report_redeliveries(&self, link: &MirrorLink, notices: &mut Notices) {
+        for seen in self.groups.values().filter(|seen| seen.listing.family == ListedGroupType::Share) {
             let positions = share_positions(&link.source, &seen.listing).await.unwrap_or_default();
             let copied = positions.iter().filter(|(name, _)| seen.commits.contains_key(*name));
             if let repeats @ 1.. = copied.map(|(_, position)| position.repeats).sum::<i64>() {
@@ -96,12 +96,12 @@ impl GroupCopier {
     }
 
     /// Fails if a group has committed offsets for a topic in cutover since the offsets were last copied.
-    pub async fn check_unmoved(&mut self, link: &MirrorLink, local: &KafkaClient) -> Result<(), MirrorNotice> {
-        let mut notices = Notices::of(Area::Groups);
+    pub async fn check_no_new_commits(&mut self, link: &MirrorLink, local: &KafkaClient) -> Result<(), MirrorNotice> {
+        let mut notices = Notices::of(NoticeCategory::Groups);
         let moved = self
             .read(link, local, GroupRound::Last, &mut notices)
             .await
-            .map_err(|why| Area::Groups.error(None, why))?;
+            .map_err(|why| NoticeCategory::Groups.error(None, why))?;
         let moved = moved.filter(|_| !sabotage::on(sabotage::LastOffsetsUncopied));
         let moved = moved
             .map(|group| about(&group, "still committing offsets at the source: stop the group's consumers".into()));
@@ -110,7 +110,7 @@ impl GroupCopier {
 
     /// For a forced cutover: commits the offsets that the source last reported, capped at the end of the copy.
     pub async fn clamp(&mut self, link: &MirrorLink, local: &KafkaClient) {
-        let mut notices = Notices::of(Area::Groups);
+        let mut notices = Notices::of(NoticeCategory::Groups);
         let stopping = copied_topics(link);
         let mut forced = GroupCopier { guard: self.guard.without_source(), ..GroupCopier::default() };
         for (id, seen) in &self.groups {
@@ -119,7 +119,7 @@ impl GroupCopier {
             let listing = seen.listing.clone();
             let mut written = seen.written.clone();
             written.retain(|name, _| commits.contains_key(name));
-            forced.groups.insert(id.clone(), SeenGroup { commits, written, ..SeenGroup::new(listing) });
+            forced.groups.insert(id.clone(), SourceGroupState { commits, written, ..SourceGroupState::new(listing) });
         }
         forced.write(link, local, GroupRound::Forced, &mut notices).await;
         // A forced cutover waits for nothing.
@@ -174,7 +174,8 @@ impl GroupCopier {
                 }
             };
             commits.retain(|name, commit| commit.offset >= 0 && topics.contains_key(&name.topic));
-            let mut seen = SeenGroup { listing: listing.clone(), ..seen.unwrap_or_else(|| SeenGroup::new(listing)) };
+            let mut seen =
+                SourceGroupState { listing: listing.clone(), ..seen.unwrap_or_else(|| SourceGroupState::new(listing)) };
             if let Some(topic) = id.strip_prefix(DELAY_GROUP_PREFIX) {
                 let cursors = TopicCursors { topic, newest: &mut commits, released: &seen.commits };
                 if Box::pin(self.cursors.hold_back(link, local, cursors, round)).await && stable.contains(topic) {
@@ -194,7 +195,7 @@ impl GroupCopier {
                     moved = Some(id.clone());
                 }
             }
-            self.groups.insert(id, SeenGroup { commits, ..seen });
+            self.groups.insert(id, SourceGroupState { commits, ..seen });
         }
         Ok(moved)
     }
@@ -218,9 +219,10 @@ impl GroupCopier {
         let now = link.env().now();
         let retention_minutes = link.parts.config.load().broker().offsets_retention_minutes.unsigned_abs();
         let renewal = Duration::from_secs(u64::from(retention_minutes) * 60) / 4;
-        let is_due =
-            |seen: &&mut SeenGroup| round != GroupRound::Ordinary || seen.settled.is_none_or(|at| now - at >= renewal);
-        let mut due: Vec<&mut SeenGroup> = self.groups.values_mut().filter(is_due).collect();
+        let is_due = |seen: &&mut SourceGroupState| {
+            round != GroupRound::Ordinary || seen.settled.is_none_or(|at| now - at >= renewal)
+        };
+        let mut due: Vec<&mut SourceGroupState> = self.groups.values_mut().filter(is_due).collect();
         if due.is_empty() {
             return;
         }
@@ -232,7 +234,7 @@ impl GroupCopier {
         let ends = known_ends(local, &Vec::from_iter(partitions)).await;
         let stopping = copied_topics(link).into_iter().filter(|(_, note)| note.is_stopping()).map(|(name, _)| name);
         let writer = OffsetWriter { local, image: &image, ends, joined, stopping: stopping.collect(), round };
-        for groups in due.chunks_mut(GROUPS_AT_ONCE) {
+        for groups in due.chunks_mut(GROUPS_PER_BATCH) {
             let stored: Vec<_> = groups.iter().map(|seen| writer.stored(&seen.listing)).collect();
             let stored = join_all(stored).await;
             if round != GroupRound::Forced {
@@ -247,13 +249,13 @@ impl GroupCopier {
                 let id = &seen.listing.id;
                 let hint = |why| MirrorNotice { is_error: false, ..about(id, why) };
                 match outcome {
-                    Ok(LeftOffsets { kept, .. }) if !kept.is_empty() => {
+                    Ok(SkippedOffsets { kept, .. }) if !kept.is_empty() => {
                         for (topic, why) in kept {
-                            let why = format!("{why}. {RESOLVE}");
+                            let why = format!("{why}. {CONFLICT_ADVICE}");
                             notices.add(MirrorNotice { topic: Some(topic), ..about(id, why) }, true);
                         }
                     }
-                    Ok(LeftOffsets { held, waiting, .. }) if !held.is_empty() => {
+                    Ok(SkippedOffsets { held, waiting, .. }) if !held.is_empty() => {
                         let why = format!(
                             "the group's offset for {} is not updated until the mirror has verified that the source \
                              still has the copied records",
@@ -262,7 +264,7 @@ impl GroupCopier {
                         let mut names = held.iter().chain(&waiting);
                         notices.add(hint(why), names.any(|name| writer.stopping.contains(&name.topic)));
                     }
-                    Ok(LeftOffsets { waiting, .. }) if !waiting.is_empty() => {
+                    Ok(SkippedOffsets { waiting, .. }) if !waiting.is_empty() => {
                         let why = format!(
                             "the group's offset for {} will be copied once the mirror reaches that offset",
                             waiting[0]
@@ -282,8 +284,10 @@ async fn copy_settings(link: &MirrorLink, local: &KafkaClient, notices: &mut Not
     let listed = match link.source.list_config_resources(&ConfigResource::Group(String::new())).await {
         Err(why) if why.code() == ErrorCode::UnsupportedVersion => return Ok(()),
         Err(why) if why.code() == ErrorCode::ClusterAuthorizationFailed => {
-            notices
-                .add(Area::Groups.error(None, "copying group settings requires DescribeConfigs on the cluster"), false);
+            notices.add(
+                NoticeCategory::Groups.error(None, "copying group settings requires DescribeConfigs on the cluster"),
+                false,
+            );
             return Ok(());
         }
         listed => listed?,
@@ -312,5 +316,5 @@ fn copied_topics(link: &MirrorLink) -> BTreeMap<String, MirroredTopic> {
 }
 
 fn about(group: &str, text: String) -> MirrorNotice {
-    MirrorNotice { group: Some(group.to_owned()), ..Area::Groups.error(None, text) }
+    MirrorNotice { group: Some(group.to_owned()), ..NoticeCategory::Groups.error(None, text) }
 }

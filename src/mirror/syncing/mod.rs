@@ -27,20 +27,20 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-pub use self::access::note_initial_state;
-use self::ends::{CatchUpMarks, known_ends, source_ends};
-pub use self::failback::check_again;
+pub use self::access::record_initial_state;
+use self::ends::{CatchUpCheckpoints, known_ends, source_ends};
+pub use self::failback::recheck_erasures;
 use self::groups::GroupCopier;
 pub use self::notices::named;
-use self::notices::{Area, Notices};
+use self::notices::{NoticeCategory, Notices};
 use self::offset_writer::GroupRound;
-use self::stop::{CutoverOffsets, DrainedStop};
-use self::topics::TopicAdopter;
+use self::stop::{CutoverOffsets, PendingCutover};
+use self::topics::TopicDiscovery;
 use crate::link::{MirrorLink, SyncStatus};
 use crate::source::SourceView;
 use crate::survey::IsolationCheck;
 use ottla_admin::mirrors::{FailbackPhase, MirrorNotice, MirrorState};
-use ottla_client::{KafkaClient, Visible};
+use ottla_client::{IsolationLevel, KafkaClient};
 use ottla_metadata::{ClusterImage, MirrorDefinition, MirroredTopic};
 
 /// The pause between rounds while a cutover is waiting, and the minimum pause otherwise.
@@ -61,13 +61,13 @@ pub async fn run(link: Arc<MirrorLink>) {
     let mut syncer = MirrorSyncer {
         link: &link,
         local,
-        topics: TopicAdopter::default(),
+        topics: TopicDiscovery::default(),
         groups: GroupCopier::default(),
         users: users::UserCopier::default(),
-        marks: CatchUpMarks::default(),
-        stop: DrainedStop::default(),
+        marks: CatchUpCheckpoints::default(),
+        stop: PendingCutover::default(),
         isolation: IsolationCheck::default(),
-        ordinary_at: None,
+        regular_round_at: None,
     };
     loop {
         let goals = SyncGoals::of(&images.borrow_and_update(), &link.name);
@@ -126,14 +126,14 @@ impl SyncGoals {
 struct MirrorSyncer<'a> {
     link: &'a MirrorLink,
     local: KafkaClient,
-    topics: TopicAdopter,
+    topics: TopicDiscovery,
     groups: GroupCopier,
     users: users::UserCopier,
-    marks: CatchUpMarks,
-    stop: DrainedStop,
+    marks: CatchUpCheckpoints,
+    stop: PendingCutover,
     isolation: IsolationCheck,
     /// When a waiting cutover must next yield to an ordinary round.
-    ordinary_at: Option<Instant>,
+    regular_round_at: Option<Instant>,
 }
 
 impl MirrorSyncer<'_> {
@@ -141,40 +141,41 @@ impl MirrorSyncer<'_> {
     async fn round(&mut self, goals: &SyncGoals) -> Option<MirrorNotice> {
         let link = self.link;
         if goals.is_forced {
-            self.stop = DrainedStop::default();
+            self.stop = PendingCutover::default();
             // The source may have been unreachable ever since the failback began.
-            if let Err(why) = failback::note_running(link).await {
-                return Some(Area::Failback.error(None, why));
+            if let Err(why) = failback::record_running(link).await {
+                return Some(NoticeCategory::Failback.error(None, why));
             }
             return stop::force(link, &self.local, &mut self.groups).await.err();
         }
         let view = SourceView::of(link, &link.source, None).await;
-        let view = match Notices::of(Area::Source).publish_result(link, view) {
+        let view = match Notices::of(NoticeCategory::Source).publish_result(link, view) {
             Ok(view) => view,
             Err(failure) => {
-                self.groups.note_outage();
+                self.groups.record_outage();
                 return goals.is_stopping.then_some(failure);
             }
         };
         link.status.sync.lock().get_or_insert_default().last_response = Some(link.env().now());
         // Both steps must run before a topic is adopted, because that would hide that the last topic was cut over.
         if let Err(why) = access::prepare(link, &self.local).await {
-            let failure = Notices::of(Area::Acls).publish_result::<()>(link, Err(why)).err();
+            let failure = Notices::of(NoticeCategory::Acls).publish_result::<()>(link, Err(why)).err();
             return failure.filter(|_| goals.is_stopping);
         }
         erasures::skip_history(link).await;
         failback::advance(link, &self.local, &view).await;
         let mut waits_for = None;
         if goals.is_stopping {
-            let due = *self.ordinary_at.get_or_insert(link.env().now() + link.refresh_interval().max(STOP_HEAD_START));
+            let due =
+                *self.regular_round_at.get_or_insert(link.env().now() + link.refresh_interval().max(STOP_HEAD_START));
             waits_for = self.stop_if_drained(&view, goals).await.err();
             if waits_for.is_none() || self.isolation.run(link, &view).await || link.env().now() < due {
                 return waits_for;
             }
         } else {
-            self.stop = DrainedStop::default();
+            self.stop = PendingCutover::default();
         }
-        self.ordinary_at = None;
+        self.regular_round_at = None;
         if goals.closed > 0 || !goals.definition.started.is_empty() {
             // Errors are published, and the next round tries again.
             let _ = self.copy_all(&view, goals, GroupRound::Ordinary).await;
@@ -192,14 +193,14 @@ impl MirrorSyncer<'_> {
         let settings = topic_settings::copy(link, local, view).await;
         let erasures = erasures::copy(link, local, view).await;
         let access = match failback::awaits_access(link) {
-            true => Err(Area::Failback.error(
+            true => Err(NoticeCategory::Failback.error(
                 None,
                 "ACLs and users are not copied yet. First save the records that exist only in this cluster with \
                  --failback --save FILE",
             )),
             false => match failback::finish_abandoned(link, local).await {
                 Ok(()) => access::copy(link, local).await.and(self.users.copy(link, round == GroupRound::Last).await),
-                failed => Notices::of(Area::Acls).publish_result(link, failed),
+                failed => Notices::of(NoticeCategory::Acls).publish_result(link, failed),
             },
         };
         let groups = self.groups.copy(link, local, round).await;
@@ -212,8 +213,8 @@ impl MirrorSyncer<'_> {
         let link = self.link;
         self.topics.follow(link, view, &goals.definition).await?;
         let stopping = stop::partitions(link, false)?;
-        let ends = source_ends(link, &stopping, Visible::Everything).await?;
-        let stable = source_ends(link, &stopping, Visible::Committed).await?;
+        let ends = source_ends(link, &stopping, IsolationLevel::Everything).await?;
+        let stable = source_ends(link, &stopping, IsolationLevel::Committed).await?;
         let copied = known_ends(&self.local, &stopping).await;
         self.stop.check(link, CutoverOffsets { ends: &ends, stable: &stable, copied: &copied })?;
         stop::check_identity(link, &self.local, &copied).await?;
@@ -221,17 +222,17 @@ impl MirrorSyncer<'_> {
         if is_whole {
             // This cutover covers the whole source.
             stop::watch(link, view).await;
-            self.topics.forget_hidden();
+            self.topics.reset_hidden_search();
         }
         self.copy_all(view, goals, GroupRound::Last).await?;
         // Verify that nothing changed at the source while the rest was copied.
         let view = SourceView::of(link, &link.source, None).await;
-        let view = Notices::of(Area::Source).publish_result(link, view)?;
+        let view = Notices::of(NoticeCategory::Source).publish_result(link, view)?;
         stop::check_view(link, &view, &stopping, &goals.definition).await?;
         self.topics.follow(link, &view, &goals.definition).await?;
-        let again = source_ends(link, &stop::partitions(link, false)?, Visible::Everything).await?;
+        let again = source_ends(link, &stop::partitions(link, false)?, IsolationLevel::Everything).await?;
         self.stop.check(link, CutoverOffsets { ends: &again, stable: &stable, copied: &copied })?;
-        self.groups.check_unmoved(link, &self.local).await?;
+        self.groups.check_no_new_commits(link, &self.local).await?;
         stop::promote(link, &again, false).await
     }
 }

@@ -10,7 +10,7 @@ const NAMED_MAX: usize = 10;
 
 /// What a notice is about.
 #[derive(Clone, Copy)]
-pub enum Area {
+pub enum NoticeCategory {
     Source,
     Topics,
     Settings,
@@ -25,17 +25,17 @@ pub enum Area {
 
 /// The notices of one area in one round.
 pub struct Notices {
-    area: Area,
+    area: NoticeCategory,
     all: Vec<MirrorNotice>,
     /// The errors that would make a cutover of their topic incomplete.
     blocking: Vec<MirrorNotice>,
 }
 
-impl Area {
+impl NoticeCategory {
     pub fn word(self) -> &'static str {
-        const WORDS: [&str; 10] =
+        const NAMES: [&str; 10] =
             ["source", "topics", "settings", "acls", "quotas", "groups", "retention", "erasures", "users", "failback"];
-        WORDS[self as usize]
+        NAMES[self as usize]
     }
 
     /// Creates an error notice for this area, optionally about a topic.
@@ -47,7 +47,7 @@ impl Area {
 }
 
 impl Notices {
-    pub fn of(area: Area) -> Notices {
+    pub fn of(area: NoticeCategory) -> Notices {
         Notices { area, all: Vec::new(), blocking: Vec::new() }
     }
 
@@ -85,7 +85,7 @@ impl Notices {
             let MirrorNotice { area, topic, group, text, .. } = new;
             tracing::warn!(mirror = link.name, area, topic, group, why = text, "mirror synchronization error");
         }
-        if let Area::Groups = self.area {
+        if let NoticeCategory::Groups = self.area {
             // A coordinator that is still loading causes an error for a single round.
             self.all.iter_mut().for_each(|it| it.is_incomplete &= known.contains(&(&it.topic, &it.group)));
         }

@@ -28,7 +28,7 @@ pub struct OffsetGuard {
     /// True for a forced cutover, which raises offsets unless the logs are known to differ.
     lacks_source: bool,
     /// The comparisons of this round: true if the source is known to have the copied records.
-    verdicts: BTreeMap<PartitionName, bool>,
+    comparisons: BTreeMap<PartitionName, bool>,
 }
 
 impl OffsetGuard {
@@ -38,11 +38,11 @@ impl OffsetGuard {
         self.halted = halted.map(|(topic, _)| topic.clone()).collect();
         self.trusted.retain(|name| topics.contains_key(&name.topic) && !self.halted.contains(&name.topic));
         self.diverged.retain(|name| topics.contains_key(&name.topic));
-        self.verdicts.clear();
+        self.comparisons.clear();
     }
 
     /// Called while the source is unavailable, because it may come back with different logs.
-    pub fn note_outage(&mut self) {
+    pub fn record_outage(&mut self) {
         self.trusted.clear();
     }
 
@@ -54,12 +54,12 @@ impl OffsetGuard {
     /// True if an offset must not change from `here` to `new`. `None` means that there is no offset.
     pub fn holds(&self, name: &PartitionName, here: Option<Offset>, new: Option<Offset>) -> bool {
         let may_rise = if self.lacks_source { !self.diverged.contains(name) } else { self.trusted.contains(name) };
-        (new < here || (new > here && !may_rise)) && self.verdicts.get(name) != Some(&true)
+        (new < here || (new > here && !may_rise)) && self.comparisons.get(name) != Some(&true)
     }
 
     /// Compares the logs of these partitions with the source's, once in each round.
     pub async fn compare(&mut self, link: &MirrorLink, local: &KafkaClient, mut names: BTreeSet<PartitionName>) {
-        names.retain(|name| !self.verdicts.contains_key(name));
+        names.retain(|name| !self.comparisons.contains_key(name));
         if names.is_empty() {
             return;
         }
@@ -77,12 +77,12 @@ impl OffsetGuard {
                 (Some(false), Some(Ok(true))) => Some(true),
                 _ => None,
             };
-            self.note_verdict(name, is_same);
+            self.record_comparison(name, is_same);
         }
     }
 
     /// `is_same` is `None` if the comparison failed.
-    fn note_verdict(&mut self, name: PartitionName, is_same: Option<bool>) {
+    fn record_comparison(&mut self, name: PartitionName, is_same: Option<bool>) {
         self.trusted.remove(&name);
         match is_same {
             Some(true) => {
@@ -94,6 +94,6 @@ impl OffsetGuard {
             Some(false) => drop(self.diverged.insert(name.clone())),
             None => {}
         }
-        self.verdicts.insert(name, is_same == Some(true));
+        self.comparisons.insert(name, is_same == Some(true));
     }
 }

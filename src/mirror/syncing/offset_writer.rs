@@ -8,7 +8,9 @@ use super::ends::PartitionEnds;
 use super::offset_guard::OffsetGuard;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::Offset;
-use ottla_client::{ClientError, GroupFamily, GroupListing, KafkaClient, PartitionName, StoredCommit, StoredCommits};
+use ottla_client::{
+    ClientError, GroupListing, KafkaClient, ListedGroupType, PartitionName, StoredCommit, StoredCommits,
+};
 use ottla_metadata::ClusterImage;
 
 /// The kind of round in which offsets are copied.
@@ -22,7 +24,7 @@ pub enum GroupRound {
 }
 
 /// A group of the source.
-pub struct SeenGroup {
+pub struct SourceGroupState {
     pub listing: GroupListing,
     /// The group's commits at the source, for the topics that are copied.
     pub commits: StoredCommits,
@@ -35,10 +37,10 @@ pub struct SeenGroup {
     pub settled: Option<Instant>,
 }
 
-impl SeenGroup {
-    pub fn new(listing: GroupListing) -> SeenGroup {
+impl SourceGroupState {
+    pub fn new(listing: GroupListing) -> SourceGroupState {
         let (commits, written, awaited) = Default::default();
-        SeenGroup { listing, commits, written, awaited, settled: None }
+        SourceGroupState { listing, commits, written, awaited, settled: None }
     }
 
     /// The partitions for which `guard` holds back a change of the offsets `here`.
@@ -51,7 +53,7 @@ impl SeenGroup {
 
 /// What to do with one offset from the source.
 #[derive(PartialEq, Eq, Debug)]
-enum OffsetFate {
+enum OffsetAction {
     Commit(Offset),
     /// The group has consumed further in this cluster.
     Keep,
@@ -60,14 +62,14 @@ enum OffsetFate {
 
 /// Decides what to do with a source offset. `own` is the offset that the group itself has committed here, and `end` is
 /// the end offset of the copy, if known.
-fn fate(source: Offset, own: Option<Offset>, end: Option<Offset>, round: GroupRound) -> OffsetFate {
+fn fate(source: Offset, own: Option<Offset>, end: Option<Offset>, round: GroupRound) -> OffsetAction {
     match (end, round) {
-        _ if own > Some(source) => OffsetFate::Keep,
-        (Some(end), GroupRound::Forced) => OffsetFate::Commit(source.min(end)),
+        _ if own > Some(source) => OffsetAction::Keep,
+        (Some(end), GroupRound::Forced) => OffsetAction::Commit(source.min(end)),
         // The copy is complete, so such an offset lies beyond the end at the source too.
-        (Some(_), GroupRound::Last) => OffsetFate::Commit(source),
-        (Some(end), GroupRound::Ordinary) if source <= end => OffsetFate::Commit(source),
-        _ => OffsetFate::Wait,
+        (Some(_), GroupRound::Last) => OffsetAction::Commit(source),
+        (Some(end), GroupRound::Ordinary) if source <= end => OffsetAction::Commit(source),
+        _ => OffsetAction::Wait,
     }
 }
 
@@ -84,7 +86,7 @@ pub struct OffsetWriter<'a> {
 
 /// The partitions for which a group did not receive the source's offset.
 #[derive(Default)]
-pub struct LeftOffsets {
+pub struct SkippedOffsets {
     pub waiting: Vec<PartitionName>,
     /// See [`OffsetGuard::holds`].
     pub held: Vec<PartitionName>,
@@ -107,9 +109,9 @@ impl OffsetWriter<'_> {
 
     /// Deletes the offsets that the source no longer has, unless the group has moved them here. Returns those that
     /// `guard` holds.
-    async fn delete_gone(
+    async fn delete_removed(
         &self,
-        seen: &mut SeenGroup,
+        seen: &mut SourceGroupState,
         here: &PartitionEnds,
         guard: &OffsetGuard,
     ) -> Result<Vec<PartitionName>, ClientError> {
@@ -118,7 +120,7 @@ impl OffsetWriter<'_> {
         let unmoved = seen.written.iter().filter(|(name, offset)| is_gone(name) && here.get(*name) == Some(*offset));
         let (held, unmoved): (BTreeSet<_>, BTreeSet<_>) =
             unmoved.map(|(name, _)| name.clone()).partition(|name| guard.holds(name, here.get(name).copied(), None));
-        if !unmoved.is_empty() && seen.listing.family != GroupFamily::Share {
+        if !unmoved.is_empty() && seen.listing.family != ListedGroupType::Share {
             // The deletion is rejected for a partition that members are consuming here, so they keep the offset.
             self.local.delete_offsets(&seen.listing.id, &Vec::from_iter(unmoved)).await?;
         }
@@ -127,11 +129,16 @@ impl OffsetWriter<'_> {
     }
 
     /// Decides which of a group's offsets to commit, and which to leave as they are `here`.
-    fn plan(&self, seen: &mut SeenGroup, here: &PartitionEnds, guard: &OffsetGuard) -> (StoredCommits, LeftOffsets) {
+    fn plan(
+        &self,
+        seen: &mut SourceGroupState,
+        here: &PartitionEnds,
+        guard: &OffsetGuard,
+    ) -> (StoredCommits, SkippedOffsets) {
         let id = &seen.listing.id;
-        let is_share = seen.listing.family == GroupFamily::Share;
+        let is_share = seen.listing.family == ListedGroupType::Share;
         let mut commits = StoredCommits::new();
-        let mut left = LeftOffsets::default();
+        let mut left = SkippedOffsets::default();
         for (name, newest) in &seen.commits {
             let here = here.get(name).copied();
             let end = self.ends.get(name).copied();
@@ -142,23 +149,23 @@ impl OffsetWriter<'_> {
             let decide = |commit: &StoredCommit| fate(commit.offset, here.filter(is_own), end, self.round_of(name));
             let earlier = seen.awaited.remove(name).filter(|earlier| earlier.offset <= newest.offset);
             let mut commit = newest;
-            if decide(newest) == OffsetFate::Wait {
+            if decide(newest) == OffsetAction::Wait {
                 left.waiting.push(name.clone());
                 commit = earlier.as_ref().unwrap_or(newest);
-                let awaited = if decide(commit) == OffsetFate::Wait { commit } else { newest };
+                let awaited = if decide(commit) == OffsetAction::Wait { commit } else { newest };
                 seen.awaited.insert(name.clone(), awaited.clone());
             }
             let is_clamped = self.round == GroupRound::Forced && here > end;
             match decide(commit) {
-                OffsetFate::Commit(offset) if !is_clamped && guard.holds(name, here, Some(offset)) => {
+                OffsetAction::Commit(offset) if !is_clamped && guard.holds(name, here, Some(offset)) => {
                     left.held.push(name.clone());
                 }
                 // Setting the start offset again would make a share group forget the records that it has completed
                 // beyond it.
-                OffsetFate::Commit(offset) if is_share && here == Some(offset) => {
+                OffsetAction::Commit(offset) if is_share && here == Some(offset) => {
                     seen.written.insert(name.clone(), offset);
                 }
-                OffsetFate::Commit(offset) => {
+                OffsetAction::Commit(offset) => {
                     // A consumer would wait for an epoch that this cluster has not reached.
                     let own = self.image.topics.by_name(&name.topic).and_then(|it| it.partition(name.partition));
                     let is_known =
@@ -167,13 +174,13 @@ impl OffsetWriter<'_> {
                     let metadata = commit.metadata.clone();
                     commits.insert(name.clone(), StoredCommit { offset, leader_epoch, metadata });
                 }
-                OffsetFate::Keep => {
+                OffsetAction::Keep => {
                     let here = here.unwrap_or(-1);
                     let source = commit.offset;
                     let why = format!("the offset for {name} is {here} in this cluster but {source} at the source");
                     left.kept.insert(name.topic.clone(), why);
                 }
-                OffsetFate::Wait => {}
+                OffsetAction::Wait => {}
             }
         }
         (commits, left)
@@ -181,17 +188,17 @@ impl OffsetWriter<'_> {
 
     pub async fn commit(
         &self,
-        seen: &mut SeenGroup,
+        seen: &mut SourceGroupState,
         here: Result<PartitionEnds, ClientError>,
         guard: &OffsetGuard,
-    ) -> Result<LeftOffsets, (ErrorCode, String)> {
+    ) -> Result<SkippedOffsets, (ErrorCode, String)> {
         let failed = |why: ClientError| (why.code(), String::from(why));
         let here = here.map_err(failed)?;
-        let undeleted = self.delete_gone(seen, &here, guard).await.map_err(failed)?;
+        let undeleted = self.delete_removed(seen, &here, guard).await.map_err(failed)?;
         let (commits, mut left) = self.plan(seen, &here, guard);
         left.held.extend(undeleted);
         let id = &seen.listing.id;
-        let is_share = seen.listing.family == GroupFamily::Share;
+        let is_share = seen.listing.family == ListedGroupType::Share;
         let offsets: PartitionEnds = commits.iter().map(|(name, it)| (name.clone(), it.offset)).collect();
         // If the response is lost, the offset found here later may be either the old or the new one.
         seen.written.retain(|name, _| !offsets.contains_key(name));
@@ -224,7 +231,7 @@ impl OffsetWriter<'_> {
 
 #[cfg(test)]
 mod tests {
-    use super::OffsetFate::{Commit, Keep, Wait};
+    use super::OffsetAction::{Commit, Keep, Wait};
     use super::*;
 
     #[test]

@@ -30,7 +30,7 @@ pub async fn check(link: &MirrorLink, view: &SourceView, topics: &[&str], notice
     };
     let ours = active_policies(&link.parts.metadata);
     for topic in topics.iter().filter(|topic| ours.as_ref().is_none_or(|ours| ours.check_deletion(topic).is_ok())) {
-        let Some(policy) = theirs.protecting(topic) else { continue };
+        let Some(policy) = theirs.protecting_policy(topic) else { continue };
         let why =
             format!("the source's policy {} gives the topic deletion protection, which it lacks here", policy.name);
         notices.fail(Some(topic), format!("{why}. Add a policy with `ottla policies create`, or {skip}"));

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::ends::{PartitionEnds, known_ends, partitions_of};
 use super::groups::GroupCopier;
-use super::notices::Area;
+use super::notices::NoticeCategory;
 use super::topics::topic_filter;
 use crate::identity::check_last_batches;
 use crate::link::MirrorLink;
@@ -40,14 +40,14 @@ pub struct CutoverOffsets<'a> {
 
 /// The state of a cutover that waits for its source to drain.
 #[derive(Default)]
-pub struct DrainedStop {
+pub struct PendingCutover {
     /// The source's end offsets, and since when they are known to be unchanged.
     quiet: Option<(PartitionEnds, Instant)>,
     /// A sample of the partitions that were behind an idle source at the last check, with their ends at the source.
     behind: PartitionEnds,
 }
 
-impl DrainedStop {
+impl PendingCutover {
     /// Waits, at most for `timeout`, while the next check would fail because the copy is incomplete. A check requests
     /// the offsets of all partitions, so repeating it during the whole copy would cost time in proportion to the square
     /// of their number.
@@ -75,7 +75,7 @@ impl DrainedStop {
     ) -> Result<(), MirrorNotice> {
         let quiet = Duration::from_millis(link.parts.config.load().broker().ottla_mirror_stop_quiet_ms.unsigned_abs());
         let waits = |name: &PartitionName, why: String| {
-            Err(Area::Source.error(Some(&name.topic), format!("partition {} {why}", name.partition)))
+            Err(NoticeCategory::Source.error(Some(&name.topic), format!("partition {} {why}", name.partition)))
         };
         let now = link.env().now();
         let before = self.quiet.take();
@@ -112,7 +112,7 @@ impl DrainedStop {
         }
         match now - since >= quiet {
             true => Ok(()),
-            false => Err(Area::Source
+            false => Err(NoticeCategory::Source
                 .error(None, "waiting for the source to stay idle for the time set in ottla.mirror.stop.quiet.ms")),
         }
     }
@@ -127,10 +127,12 @@ pub fn partitions(link: &MirrorLink, is_forced: bool) -> Result<Vec<PartitionNam
     for (topic, note) in topics.filter(|(_, note)| note.is_stopping() && note.is_forced == is_forced) {
         if let Some(failure) = note.failures.values().next().filter(|_| !is_forced) {
             let why = format!("mirroring failed: {}", failure.why.trim_end_matches('.'));
-            return Err(Area::Topics.error(Some(&topic.name), why));
+            return Err(NoticeCategory::Topics.error(Some(&topic.name), why));
         }
         if !is_forced && Failback::running(&image, topic).is_some() {
-            return Err(Area::Failback.error(Some(&topic.name), "failback is not complete: run --failback again"));
+            return Err(
+                NoticeCategory::Failback.error(Some(&topic.name), "failback is not complete: run --failback again")
+            );
         }
         partitions.extend(partitions_of(topic));
     }
@@ -138,7 +140,7 @@ pub fn partitions(link: &MirrorLink, is_forced: bool) -> Result<Vec<PartitionNam
     match delay_routes(&image, link).into_iter().find(|(from, to)| !is_forced && is_stopping(from) != is_stopping(to)) {
         Some((from, to)) => {
             let why = format!("the delay topic {from} delivers to {to}, so stop both topics together");
-            Err(Area::Topics.error(Some(if is_stopping(&from) { &from } else { &to }), why))
+            Err(NoticeCategory::Topics.error(Some(if is_stopping(&from) { &from } else { &to }), why))
         }
         None => Ok(partitions),
     }
@@ -164,7 +166,7 @@ pub async fn check_identity(link: &MirrorLink, local: &KafkaClient, ends: &Parti
             Ok(false) => "has diverged from the source: the last record batch differs".into(),
             Err(why) => format!("cannot be compared with the source: {why}"),
         };
-        return Err(Area::Source.error(Some(&name.topic), format!("partition {} {why}", name.partition)));
+        return Err(NoticeCategory::Source.error(Some(&name.topic), format!("partition {} {why}", name.partition)));
     }
     Ok(())
 }
@@ -180,18 +182,20 @@ pub async fn check_view(
     let is_chosen = topic_filter(link, definition);
     let topics = Vec::from_iter(BTreeSet::from_iter(stopping.iter().map(|name| name.topic.as_str())));
     let survey = SourceSurvey::take(link, view, (!is_whole).then_some(topics.as_slice())).await;
-    survey.check_brokers(link, view).map_err(|why| Area::Source.error(None, why))?;
+    survey.check_brokers(link, view).map_err(|why| NoticeCategory::Source.error(None, why))?;
     for (name, epoch) in stopping.iter().filter_map(|name| Some((name, view.epoch(name)?))) {
         let checked = survey.check_epoch(link, name, epoch);
-        checked.map_err(|why| Area::Source.error(Some(&name.topic), format!("partition {}: {why}", name.partition)))?;
+        checked.map_err(|why| {
+            NoticeCategory::Source.error(Some(&name.topic), format!("partition {}: {why}", name.partition))
+        })?;
     }
     let is_selected = |name: &str| topics.binary_search(&name).is_ok() || is_chosen(name);
-    survey.check_partitions(view, is_selected).map_err(|why| Area::Source.error(None, why))?;
+    survey.check_partitions(view, is_selected).map_err(|why| NoticeCategory::Source.error(None, why))?;
     for topic in topics {
-        survey.check_replicas(view, topic).map_err(|why| Area::Source.error(Some(topic), why))?;
+        survey.check_replicas(view, topic).map_err(|why| NoticeCategory::Source.error(Some(topic), why))?;
     }
-    if !survey.is_corroborated() {
-        return Err(Area::Source.error(None, UNCORROBORATED));
+    if !survey.is_confirmed() {
+        return Err(NoticeCategory::Source.error(None, UNCORROBORATED));
     }
     Ok(())
 }
@@ -201,7 +205,7 @@ pub async fn promote(link: &MirrorLink, ends: &PartitionEnds, is_forced: bool) -
     let mut by_topic: BTreeMap<String, Vec<Offset>> = BTreeMap::new();
     ends.iter().for_each(|(name, end)| by_topic.entry(name.topic.clone()).or_default().push(*end));
     let stopped = link.change(MirrorChange::Promote { ends: by_topic, is_forced }).await;
-    let topics = stopped.map_err(|why| Area::Topics.error(None, why))?.len();
+    let topics = stopped.map_err(|why| NoticeCategory::Topics.error(None, why))?.len();
     tracing::info!(mirror = link.name, topics, is_forced, "mirroring stopped, topics are now writable");
     Ok(())
 }

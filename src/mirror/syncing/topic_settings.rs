@@ -7,19 +7,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::access::{made, note};
-use super::notices::{Area, Notices};
+use super::notices::{NoticeCategory, Notices};
 use super::protection;
 use crate::link::MirrorLink;
 use crate::source::SourceView;
-use ottla_admin::jobs::KeysRequest;
-use ottla_admin::mirror_settings::{is_of_the_cluster, is_of_the_source, is_of_the_tier};
+use ottla_admin::jobs::EncryptionStatusRequest;
+use ottla_admin::mirror_settings::{is_cluster_dependent, is_source_only, is_tier_setting};
 use ottla_admin::mirrors::MirrorNotice;
 use ottla_base::error::ErrorCode;
 use ottla_client::{
     ClientError, ConfigChange, ConfigDescription, ConfigResource, ConfigSource, Destination, KafkaClient, is_retriable,
 };
 use ottla_config::queues::{DELAY_PAUSED, DELAY_TARGET, delay_target};
-use ottla_config::{Honoured, topic_row};
+use ottla_config::{SettingSupport, topic_row};
 use ottla_metadata::{ClusterImage, Failback, MirroredTopic, ResourceKind, SettingMap};
 
 const ENCRYPT: &str = "ottla.encrypt";
@@ -29,7 +29,7 @@ const ENDED: &str = "Ended ";
 /// Updates the settings of the copies that differ from the source.
 pub async fn copy(link: &MirrorLink, local: &KafkaClient, view: &SourceView) -> Result<(), MirrorNotice> {
     let image = link.parts.metadata.image();
-    let mut notices = Notices::of(Area::Settings);
+    let mut notices = Notices::of(NoticeCategory::Settings);
     let topics = MirroredTopic::existing(&image, &link.name);
     let topics: Vec<_> =
         topics.filter(|(it, note)| note.is_closed() && view.original(&it.name, note).is_ok()).collect();
@@ -43,7 +43,7 @@ pub async fn copy(link: &MirrorLink, local: &KafkaClient, view: &SourceView) -> 
     for (name, wanted) in all_wanted {
         let mut has = (*image.settings.of(ResourceKind::Topic, name)).clone();
         // A delay target outside the mirror was never copied in either direction.
-        let has_own_route = delay_target(&has).is_some_and(|target| !is_of_mirror(link, target));
+        let has_own_route = delay_target(&has).is_some_and(|target| !belongs_to_mirror(link, target));
         has.retain(|key, _| match key.as_str() {
             // A delivery pause from before a switchover must not remain after switching back.
             DELAY_PAUSED => is_failing_back(&image, name),
@@ -120,12 +120,12 @@ pub async fn wanted<'a>(
         let wanted = described.map(|described| {
             let (mut wanted, mut left_out) = translate(&defaults, described, |key| is_copied(link, key));
             // Users of the source must not be able to write to a topic that belongs to this cluster.
-            if delay_target(&wanted).is_some_and(|target| !is_of_mirror(link, target)) {
+            if delay_target(&wanted).is_some_and(|target| !belongs_to_mirror(link, target)) {
                 left_out.extend(wanted.remove_entry(DELAY_TARGET).map(|(key, _)| key));
             }
             // A topic that the source does not tier may be tiered here.
             if wanted.get("remote.storage.enable").is_none_or(|is_on| !is_on.eq_ignore_ascii_case("true")) {
-                wanted.retain(|key, _| !is_of_the_tier(key));
+                wanted.retain(|key, _| !is_tier_setting(key));
             }
             if encrypted.contains(name) && !config.is_own_topic(name) {
                 wanted.entry(ENCRYPT.to_owned()).or_insert_with(|| "true".to_owned());
@@ -161,7 +161,7 @@ async fn encrypted_topics(link: &MirrorLink) -> Result<BTreeSet<String>, ClientE
         return Ok(BTreeSet::new());
     }
     // Query one broker first, to avoid connecting to every broker of a Kafka cluster.
-    match link.source.ask(Destination::Any, &KeysRequest {}).await {
+    match link.source.ask(Destination::Any, &EncryptionStatusRequest {}).await {
         Err(error) if error.lacks_facts() || !is_retriable(error.code()) => return Ok(BTreeSet::new()),
         response => response?,
     };
@@ -172,10 +172,10 @@ async fn encrypted_topics(link: &MirrorLink) -> Result<BTreeSet<String>, ClientE
 /// True for a setting that is kept if the source lacks it.
 fn may_be_own(link: &MirrorLink, key: &str, has_own_route: bool) -> bool {
     let is_of_the_route = has_own_route && key.starts_with("ottla.delay.");
-    is_copied(link, key) && (key == ENCRYPT || is_of_the_tier(key) || is_of_the_route)
+    is_copied(link, key) && (key == ENCRYPT || is_tier_setting(key) || is_of_the_route)
 }
 
-fn is_of_mirror(link: &MirrorLink, topic: &str) -> bool {
+fn belongs_to_mirror(link: &MirrorLink, topic: &str) -> bool {
     let image = link.parts.metadata.image();
     image
         .topics
@@ -185,8 +185,8 @@ fn is_of_mirror(link: &MirrorLink, topic: &str) -> bool {
 }
 
 fn is_copied(link: &MirrorLink, key: &str) -> bool {
-    let is_for_this_tier = is_of_the_tier(key) && link.parts.config.load().has_tier();
-    link.settings.properties.has(key) && (!is_of_the_source(key) || is_for_this_tier)
+    let is_for_this_tier = is_tier_setting(key) && link.parts.config.load().has_tier();
+    link.settings.properties.has(key) && (!is_source_only(key) || is_for_this_tier)
 }
 
 /// Returns the settings for the copy of a topic, and the keys that are set on the source topic but not copied.
@@ -201,9 +201,9 @@ fn translate(
         let key = setting.name;
         let is_own = setting.source == ConfigSource::Topic;
         let Some(value) = setting.value else { continue };
-        let has_effect = topic_row(&key).is_some_and(|row| !matches!(row.honoured, Honoured::Ignored(_)));
+        let has_effect = topic_row(&key).is_some_and(|row| !matches!(row.honoured, SettingSupport::Ignored(_)));
         let differs = defaults.get(&key).is_some_and(|default| default.as_ref() != Some(&value));
-        let is_inherited = differs && has_effect && !is_of_the_cluster(&key);
+        let is_inherited = differs && has_effect && !is_cluster_dependent(&key);
         if !is_own && !is_inherited {
             continue;
         }

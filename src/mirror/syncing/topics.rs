@@ -5,23 +5,23 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::notices::{Area, Notices};
+use super::notices::{NoticeCategory, Notices};
 use super::topic_settings::wanted;
 use crate::link::MirrorLink;
-use crate::source::{SourceView, ViewedTopic};
+use crate::source::{SourceTopicView, SourceView};
 use crate::survey::SourceSurvey;
 use ottla_admin::mirrors::{MirrorNotice, MirrorState};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::internal_topics;
-use ottla_client::migration::NameChoice;
+use ottla_client::migration::NameSelector;
 use ottla_client::migration::{denied_topics, stored_topics};
 use ottla_metadata::{
-    ClusterImage, MirrorChange, MirrorCure, MirrorDefinition, MirrorFailure, MirroredTopic, SourceTopic, WHOLE_TOPIC,
-    brokers_for_copies,
+    ClusterImage, MirrorChange, MirrorDefinition, MirrorFailure, MirrorRemedy, MirroredTopic, SourceTopic, WHOLE_TOPIC,
+    mirror_factor_max,
 };
 
 /// The approximate maximum number of partitions that one metadata change creates.
-const PARTITIONS_AT_ONCE: usize = 2000;
+const PARTITIONS_PER_REQUEST: usize = 2000;
 /// How often to look for hidden topics. Each search lists every replica of the source.
 const HIDDEN_INTERVAL: Duration = Duration::from_secs(300);
 
@@ -34,14 +34,14 @@ const UNCONFIRMED: &str = "one source broker reports the topic as deleted, but t
 
 /// The state that topic discovery keeps from the previous round.
 #[derive(Default)]
-pub struct TopicAdopter {
+pub struct TopicDiscovery {
     /// The topics that were missing at the source. A single report proves nothing, because that broker may be lagging.
     missing: BTreeSet<String>,
     /// The topics that the source stores but hides from the mirror's principal, and when they were last queried.
     hidden: Option<(Vec<String>, Instant)>,
 }
 
-impl TopicAdopter {
+impl TopicDiscovery {
     pub async fn follow(
         &mut self,
         link: &MirrorLink,
@@ -49,7 +49,7 @@ impl TopicAdopter {
         definition: &MirrorDefinition,
     ) -> Result<(), MirrorNotice> {
         let image = link.parts.metadata.image();
-        let mut notices = Notices::of(Area::Topics);
+        let mut notices = Notices::of(NoticeCategory::Topics);
         let grown = MirroredTopic::existing(&image, &link.name).filter_map(|(topic, note)| {
             let original = view.original(&topic.name, &note).ok().filter(|_| note.is_closed())?;
             // During a failback, the topic must keep exactly the partitions that the source took over.
@@ -63,7 +63,7 @@ impl TopicAdopter {
         let mut new =
             new_topics(link, &image, SelectedTopics { view, is_chosen: &is_chosen }, definition, &mut notices);
         if !new.is_empty()
-            && let Err(why) = Box::pin(super::origins::note_before_start(link)).await
+            && let Err(why) = Box::pin(super::origins::record_before_start(link)).await
         {
             notices.fail(None, why);
             new.clear();
@@ -78,7 +78,7 @@ impl TopicAdopter {
             );
         }
         // A topic must not exist without its settings even for a moment.
-        for (name, settings) in wanted(link, new.keys().copied(), &mut Notices::of(Area::Settings)).await {
+        for (name, settings) in wanted(link, new.keys().copied(), &mut Notices::of(NoticeCategory::Settings)).await {
             match settings {
                 Ok(settings) => adopted.push(source_topic(link, name, new[name], settings)),
                 Err(why) => notices.fail(
@@ -89,7 +89,7 @@ impl TopicAdopter {
         }
         while !adopted.is_empty() {
             let sizes = adopted.iter().scan(0, |sum, it| Some(std::mem::replace(sum, *sum + it.epochs.len())));
-            let count = sizes.take_while(|before| *before < PARTITIONS_AT_ONCE).count();
+            let count = sizes.take_while(|before| *before < PARTITIONS_PER_REQUEST).count();
             match link.change(MirrorChange::Adopt(adopted.drain(..count).collect())).await {
                 Ok(refused) => {
                     refused.iter().for_each(|(it, why)| notices.fail(Some(it), why.clone().unwrap_or_default()))
@@ -97,14 +97,14 @@ impl TopicAdopter {
                 Err(why) => notices.fail(None, why),
             }
         }
-        if let Err(why) = self.note_deletions(link, &image, view, &mut notices).await {
+        if let Err(why) = self.record_deletions(link, &image, view, &mut notices).await {
             notices.fail(None, why);
         }
         notices.publish(link)
     }
 
     /// Makes the next round search for hidden topics again.
-    pub fn forget_hidden(&mut self) {
+    pub fn reset_hidden_search(&mut self) {
         self.hidden.take_if(|(names, _)| names.is_empty());
     }
 
@@ -135,7 +135,7 @@ impl TopicAdopter {
     }
 
     /// Fails the topics that the source no longer has, and clears that failure if a topic turns out to exist after all.
-    async fn note_deletions(
+    async fn record_deletions(
         &mut self,
         link: &MirrorLink,
         image: &ClusterImage,
@@ -174,7 +174,7 @@ impl TopicAdopter {
                 }
                 Err(code) => {
                     notices.add(
-                        Area::Topics.error(Some(&topic.name), format!("the source returned {}", code.name())),
+                        NoticeCategory::Topics.error(Some(&topic.name), format!("the source returned {}", code.name())),
                         false,
                     );
                     continue;
@@ -184,7 +184,7 @@ impl TopicAdopter {
                 notices.fail(Some(&topic.name), UNCONFIRMED.to_owned());
             } else if note.failures.get(&WHOLE_TOPIC).map(|failure| failure.why.as_str()) != why {
                 why.inspect(|why| tracing::error!(mirror = link.name, topic = %topic.name, "mirroring failed: {why}"));
-                let failure = why.map(|why| MirrorFailure { cure: MirrorCure::Retry, at: -1, why: why.to_owned() });
+                let failure = why.map(|why| MirrorFailure { cure: MirrorRemedy::Retry, at: -1, why: why.to_owned() });
                 link.change(MirrorChange::Fail { topic: note.id, failures: [(WHOLE_TOPIC, failure)].into() }).await?;
             }
         }
@@ -194,7 +194,7 @@ impl TopicAdopter {
 
 /// Returns a predicate that is true for the names of the source topics to mirror.
 pub fn topic_filter(link: &MirrorLink, definition: &MirrorDefinition) -> impl Fn(&str) -> bool {
-    let started: Vec<_> = definition.started.iter().filter_map(|it| NameChoice::of_topics(it).ok()).collect();
+    let started: Vec<_> = definition.started.iter().filter_map(|it| NameSelector::of_topics(it).ok()).collect();
     move |name| {
         !internal_topics::is_internal(name) && link.settings.topics.has(name) && started.iter().any(|it| it.has(name))
     }
@@ -208,7 +208,7 @@ async fn unconfirmed_deletions<'a>(
 ) -> BTreeSet<&'a str> {
     if !missing.is_empty() {
         let survey = SourceSurvey::take(link, view, Some(&Vec::from_iter(missing.keys().copied()))).await;
-        if survey.check_brokers(link, view).is_ok() && survey.is_corroborated() {
+        if survey.check_brokers(link, view).is_ok() && survey.is_confirmed() {
             missing.retain(|name, note| survey.views().any(|(_, other)| other.original(name, note).is_ok()));
         }
     }
@@ -230,9 +230,9 @@ fn new_topics<'a>(
     SelectedTopics { view, is_chosen }: SelectedTopics<'a, '_>,
     definition: &MirrorDefinition,
     notices: &mut Notices,
-) -> BTreeMap<&'a str, &'a ViewedTopic> {
+) -> BTreeMap<&'a str, &'a SourceTopicView> {
     let mut new = BTreeMap::new();
-    let brokers = brokers_for_copies(image);
+    let brokers = mirror_factor_max(image);
     for (name, topic) in view.topics.iter().filter(|(name, _)| is_chosen(name)) {
         let note = MirroredTopic::named(image, name).filter(|it| it.mirror == link.name);
         let here = image.topics.by_name(name);
@@ -293,12 +293,17 @@ fn new_topics<'a>(
 }
 
 /// The replication factor for the copy of a topic. A diskless source reports a single replica.
-fn factor(link: &MirrorLink, topic: &ViewedTopic) -> usize {
+fn factor(link: &MirrorLink, topic: &SourceTopicView) -> usize {
     let default = usize::try_from(link.parts.config.load().broker().default_replication_factor).unwrap_or(1);
     link.settings.replication_factor.unwrap_or(topic.factor.max(default))
 }
 
-fn source_topic(link: &MirrorLink, name: &str, topic: &ViewedTopic, settings: BTreeMap<String, String>) -> SourceTopic {
+fn source_topic(
+    link: &MirrorLink,
+    name: &str,
+    topic: &SourceTopicView,
+    settings: BTreeMap<String, String>,
+) -> SourceTopic {
     let epochs = topic.partitions.iter().map(|(_, epoch)| *epoch).collect();
     SourceTopic { name: name.to_owned(), id: topic.id.0, epochs, factor: factor(link, topic), settings }
 }

@@ -9,18 +9,18 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::access::{HANDED_OVER, USER, has_stopped_all, made, note, retain_revoked, user_note};
-use super::notices::{Area, Notices, named};
+use super::notices::{NoticeCategory, Notices, named};
 use super::user_history::{OUTDATED, SALTS, SeenSalts, UserRevocation, outdated_note};
 use crate::link::MirrorLink;
 use ottla_admin::mirrors::MirrorNotice;
 use ottla_admin::standby::{CredentialsRequest, UserCredential};
 use ottla_base::error::ErrorCode;
 use ottla_client::Destination;
-use ottla_client::migration::NameChoice;
+use ottla_client::migration::NameSelector;
 use ottla_metadata::{MirrorEdit, credentials_of, edit_mirror};
 
 /// The maximum number of credentials that one metadata change stores or deletes.
-const USERS_AT_ONCE: usize = 1000;
+const USERS_PER_REQUEST: usize = 1000;
 const DENIAL_PAUSE: Duration = Duration::from_secs(300);
 const EXCLUDE: &str = "use --alter to add the user to users.exclude";
 const DENIED: &str = "SCRAM credentials are not copied. To copy them, the source must have an authorizer, and the \
@@ -65,7 +65,7 @@ impl UserCopier {
         if !is_last && self.denied_at.is_some_and(|at| link.env().now() < at + DENIAL_PAUSE) {
             return Ok(());
         }
-        let mut notices = Notices::of(Area::Users);
+        let mut notices = Notices::of(NoticeCategory::Users);
         let Some(choice) = link.settings.users.as_ref().filter(|_| !has_stopped_all(link)) else {
             return notices.publish(link);
         };
@@ -105,7 +105,7 @@ pub fn is_super_user(link: &MirrorLink, user: &str) -> bool {
 
 async fn copy_users(
     link: &MirrorLink,
-    choice: &NameChoice,
+    choice: &NameSelector,
     mut wanted: CredentialMap,
     notices: &mut Notices,
 ) -> Result<(), String> {
@@ -142,8 +142,8 @@ async fn copy_users(
     let gone = Vec::from_iter(gone.map(|(_, it)| (it.user.clone(), it.mechanism)));
     let owned = Vec::from_iter(wanted.iter().filter(follows).map(|(note, _)| note.clone()));
     note(link, USER, made.iter().chain(&owned).cloned()).await?;
-    let edits = stored.chunks(USERS_AT_ONCE).map(|some| MirrorEdit::Users(some.to_vec(), Vec::new()));
-    let edits = edits.chain(gone.chunks(USERS_AT_ONCE).map(|some| MirrorEdit::Users(Vec::new(), some.to_vec())));
+    let edits = stored.chunks(USERS_PER_REQUEST).map(|some| MirrorEdit::Users(some.to_vec(), Vec::new()));
+    let edits = edits.chain(gone.chunks(USERS_PER_REQUEST).map(|some| MirrorEdit::Users(Vec::new(), some.to_vec())));
     for edit in Vec::from_iter(edits) {
         edit_mirror(&link.parts.metadata, &link.name, edit).await.map_err(|why| why.to_string())?;
     }
@@ -173,7 +173,7 @@ async fn retain_outdated(
 /// others. The notes of excluded users are kept, so that a failback does not copy a revoked user back.
 async fn report_revocations(
     link: &MirrorLink,
-    choice: &NameChoice,
+    choice: &NameSelector,
     theirs: &CredentialMap,
     outdated: &BTreeSet<String>,
     notices: &mut Notices,

@@ -51,7 +51,7 @@ pub fn describe(image: &ClusterImage, node: BrokerId) -> String {
     }
     let mut offline = offline_partitions(image);
     for OfflinePartition { topic, index, partition } in offline.by_ref().take(NAMED_MAX) {
-        lines += &format!("{topic}-{index} has no leader: {}\n", why_offline(image, partition));
+        lines += &format!("{topic}-{index} has no leader: {}\n", offline_reason(image, partition));
     }
     if let more @ 1.. = offline.count() {
         lines += &format!("{} without a leader\n", counted(more, "more partition"));
@@ -61,7 +61,7 @@ pub fn describe(image: &ClusterImage, node: BrokerId) -> String {
 
 /// Why a partition has no leader, such as "broker 3 is fenced". Only replicas in the ISR or the ELR may lead: they have
 /// every committed record.
-pub fn why_offline(image: &ClusterImage, partition: &PartitionRegistration) -> String {
+pub fn offline_reason(image: &ClusterImage, partition: &PartitionRegistration) -> String {
     let eligible: Vec<BrokerId> = partition.isr.iter().chain(&partition.elr).copied().collect();
     if eligible.is_empty() {
         let last = match partition.last_known_elr.first() {

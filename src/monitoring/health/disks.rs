@@ -5,18 +5,18 @@ use std::time::Duration;
 use crate::health::finding::{HealthFinding, counted};
 use ottla_api::Services;
 use ottla_base::env::recorded_panics;
-use ottla_base::log_queue::log_output_figures;
+use ottla_base::log_queue::log_output_stats;
 use ottla_metrics::Condition;
-use ottla_partitions::{DamagedReplica, DirectoryFault, DiskCare, DiskReport, describe_offsets};
+use ottla_partitions::{DamagedReplica, DirectoryFault, DiskMaintenance, DiskReport, describe_offsets};
 
 /// The maximum number of partitions listed by name. The rest are only counted.
 const NAMED_MAX: usize = 10;
 /// How long a panic is reported as a health condition.
-const PANIC_SHOWN: Duration = Duration::from_secs(600);
+const PANIC_REPORTED_FOR: Duration = Duration::from_secs(600);
 
 pub(super) fn findings(services: &Services) -> Vec<HealthFinding> {
     let DiskReport { faults, replicas, damaged_files, damaged_indexes, missing_logs } =
-        DiskCare(&services.partitions).report();
+        DiskMaintenance(&services.partitions).report();
     let mut found = Vec::new();
     let mut add = |condition, details| found.push(HealthFinding { condition, details });
     for (path, fault) in faults {
@@ -50,13 +50,13 @@ pub(super) fn findings(services: &Services) -> Vec<HealthFinding> {
         format!("this broker's replica of {partition:?} has lost its log, and there is no leader to copy it from")
     });
     lost.into_iter().for_each(|line| add(&Condition::INDEX_DAMAGED, line));
-    if let Some(panic) = recorded_panics().filter(|panic| services.env.now() < panic.at + PANIC_SHOWN) {
+    if let Some(panic) = recorded_panics().filter(|panic| services.env.now() < panic.at + PANIC_REPORTED_FOR) {
         add(
             &Condition::TASK_PANICKED,
             format!("panics since startup: {}, the latest at {}", panic.count, panic.location),
         );
     }
-    if let figures @ ottla_base::log_queue::LogOutputFigures { is_dropping: true, .. } = log_output_figures() {
+    if let figures @ ottla_base::log_queue::LogOutputStats { is_dropping: true, .. } = log_output_stats() {
         add(&Condition::LOG_BLOCKED, format!("{} lines dropped since startup", figures.dropped_lines));
     }
     found
@@ -64,7 +64,7 @@ pub(super) fn findings(services: &Services) -> Vec<HealthFinding> {
 
 /// A reason not to stop this node that is not visible in the ISRs: it is the source of a repair.
 pub(super) fn objection(services: &Services) -> Option<String> {
-    let is_needed = DiskCare(&services.partitions).is_repair_source(&services.env);
+    let is_needed = DiskMaintenance(&services.partitions).is_repair_source(&services.env);
     is_needed.then(|| "another broker is repairing damaged records, and this node may have the last good copy".into())
 }
 

@@ -4,17 +4,17 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::health::finding::{HealthFinding, counted};
-use ottla_admin::mirror_findings::{MirrorFinding, MirrorTrouble};
+use ottla_admin::mirror_findings::{MirrorFinding, MirrorProblemKind};
 use ottla_admin::mirrors::{MirrorDetails, MirrorProgress, MirrorState, MirroredPartitionStatus};
 use ottla_api::Services;
 use ottla_metrics::{Condition, MIRROR_INCOMPLETE};
 
 /// A report scans all mirrored partitions, so its findings are cached for this multiple of the time it took.
-const KEPT_FACTOR: u32 = 100;
+const CACHE_TTL_FACTOR: u32 = 100;
 /// The maximum number of partitions that a line lists by name. The rest are only counted.
 const NAMED_MAX: usize = 3;
 /// A leader change on the source cluster makes fetches fail for less time than this.
-const UNFETCHED_MS_MAX: u64 = 10_000;
+const FETCH_STALL_MS_MAX: u64 = 10_000;
 
 /// The cached findings and their expiry time.
 #[derive(Default)]
@@ -27,7 +27,7 @@ impl MirrorHealth {
         let began = services.env.now();
         if let Some(desk) = services.mirrors.get().filter(|_| kept.0.is_none_or(|until| began >= until)) {
             let found = (desk.report)().mirrors.iter().flat_map(of_mirror).collect();
-            *kept = (Some(began + (services.env.now() - began) * KEPT_FACTOR), found);
+            *kept = (Some(began + (services.env.now() - began) * CACHE_TTL_FACTOR), found);
         }
         kept.1.clone()
     }
@@ -37,9 +37,9 @@ fn of_mirror(mirror: &MirrorDetails) -> Vec<HealthFinding> {
     let findings = mirror.findings();
     let having = |trouble| named(findings.iter().filter(|finding| finding.trouble == trouble).cloned());
     let all = [
-        (&Condition::MIRROR_LATE, having(MirrorTrouble::Late)),
-        (&Condition::MIRROR_FAILED, having(MirrorTrouble::Failed)),
-        (&Condition::MIRROR_SOURCE_SILENT, source_error(mirror).or_else(|| unfetched(mirror))),
+        (&Condition::MIRROR_LATE, having(MirrorProblemKind::Late)),
+        (&Condition::MIRROR_FAILED, having(MirrorProblemKind::Failed)),
+        (&Condition::MIRROR_SOURCE_SILENT, source_error(mirror).or_else(|| fetch_stall_message(mirror))),
         (&MIRROR_INCOMPLETE, incomplete(mirror)),
     ];
     let finding = |(condition, details): (_, Option<String>)| {
@@ -66,8 +66,8 @@ fn incomplete(mirror: &MirrorDetails) -> Option<String> {
     (!areas.is_empty()).then(|| Vec::from_iter(areas.chunk_by(|one, next| one == next).map(of_area)).join(", "))
 }
 
-fn unfetched(mirror: &MirrorDetails) -> Option<String> {
-    let is_long = |progress: &MirrorProgress| progress.behind_ms > UNFETCHED_MS_MAX;
+fn fetch_stall_message(mirror: &MirrorDetails) -> Option<String> {
+    let is_long = |progress: &MirrorProgress| progress.behind_ms > FETCH_STALL_MS_MAX;
     let is_stuck = |it: &&MirroredPartitionStatus| is_fetched(it.state) && it.progress.as_ref().is_some_and(is_long);
     let topics = mirror.topics.iter();
     named(topics.flat_map(|topic| topic.partitions.iter().filter(is_stuck).filter_map(move |it| topic.finding(it))))

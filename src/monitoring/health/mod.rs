@@ -31,12 +31,12 @@ use self::quorum::{OwnIdentity, PULL_INTERVAL_MS, QuorumView, UnhealthyVoters};
 use self::replicas::ReplicaSurvey;
 use self::tier::TierHealth;
 use self::users::FormattedUsers;
-use self::warnings::{ConditionLog, CopyLog, CopyProgress};
-use ottla_admin::nodes::{ClusterSurvey, QuorumDiagnostics};
+use self::warnings::{CatchUpLogger, CatchUpProgress, ConditionLog};
+use ottla_admin::nodes::{ClusterSummary, QuorumDiagnostics};
 use ottla_api::Services;
 use ottla_base::ids::TopicIdPartition;
 use ottla_broker::deadlines::millis;
-use ottla_metadata::{ClusterImage, ImageIndex, MetadataRecord, QuorumRequest, QuorumState, Unreached};
+use ottla_metadata::{ClusterImage, ControllerUnreachable, ImageIndex, MetadataRecord, QuorumRequest, QuorumState};
 use ottla_metrics::Condition;
 
 /// The interval between health checks. The shorter one applies during an election, and while a node that has just
@@ -60,8 +60,8 @@ pub struct Health {
     tier: TierHealth,
     survey: Mutex<Arc<ReplicaSurvey>>,
     /// The cached cluster survey, with the image index and the `min.insync.replicas` that it was computed from.
-    cluster_survey: Mutex<((ImageIndex, i32), ClusterSurvey)>,
-    last: Mutex<Arc<HealthLook>>,
+    cluster_survey: Mutex<((ImageIndex, i32), ClusterSummary)>,
+    last: Mutex<Arc<HealthCheckResult>>,
     /// The voters of the most recent quorum view. They are kept when the quorum is lost.
     voters: Mutex<Vec<i32>>,
     has_caught_up: AtomicBool,
@@ -74,7 +74,7 @@ pub struct Health {
 
 /// The result of the latest health check.
 #[derive(Default)]
-struct HealthLook {
+struct HealthCheckResult {
     /// False until the first request to the quorum has finished.
     is_checked: bool,
     /// `None` if there is no leader that a majority of voters responds to.
@@ -118,7 +118,7 @@ impl Health {
             let details = format!("{replicas} not in sync, at least {records} records behind in total");
             found.push(HealthFinding { condition: &Condition::CATCHING_UP, details });
         }
-        if self.services.env.memory().has_rejected_lately(self.services.env.wall_ms()) {
+        if self.services.env.memory().has_rejected_recently(self.services.env.wall_ms()) {
             let details = "the memory limit for producers, groups or offsets was reached in the last minute; see this \
                            node's log"
                 .to_owned();
@@ -180,40 +180,40 @@ impl Health {
     /// stopped a moment ago does not count.
     pub async fn may_stop(&self) -> Result<Vec<String>, Vec<String>> {
         let env = &self.services.env;
-        let silence = self.silence();
+        let response_timeout = self.response_timeout();
         // Allow for four quorum heartbeats, and one metadata fetch by a broker outside the quorum.
-        let deadline = env.now() + silence * 2 / 5 + Duration::from_millis(PULL_INTERVAL_MS.unsigned_abs());
+        let deadline = env.now() + response_timeout * 2 / 5 + Duration::from_millis(PULL_INTERVAL_MS.unsigned_abs());
         let unknown = || vec![NO_CONTROLLER.to_owned()];
-        let state = self.quorum_request.ask_leader(silence * 2 / 5).await.ok_or_else(unknown)?;
-        let first = QuorumView::new(state, silence.as_millis() as i64, 0);
-        self.judge_stop(&first)?;
+        let state = self.quorum_request.ask_leader(response_timeout * 2 / 5).await.ok_or_else(unknown)?;
+        let first = QuorumView::new(state, response_timeout.as_millis() as i64, 0);
+        self.evaluate_stop(&first)?;
         let now_ms = first.now_ms();
         let committed = first.state.high_watermark;
-        let mut view = QuorumView { heard_since_ms: now_ms, pulled_since_ms: now_ms, committed, ..first };
+        let mut view = QuorumView { contact_cutoff_ms: now_ms, pull_cutoff_ms: now_ms, committed, ..first };
         loop {
-            let verdict = self.judge_stop(&view);
+            let verdict = self.evaluate_stop(&view);
             if verdict.is_ok() || env.now() >= deadline {
                 return verdict;
             }
             env.sleep(CONFIRM_PAUSE).await;
-            let state = self.quorum_request.ask_leader(silence * 2 / 5).await;
+            let state = self.quorum_request.ask_leader(response_timeout * 2 / 5).await;
             view.state = state.filter(|state| state.leader == view.state.leader).ok_or_else(unknown)?;
         }
     }
 
     /// Like [`Health::may_stop`], but based on the latest health check.
-    pub fn seemed_free_to_stop(&self) -> bool {
-        self.last_verdict_on_stop().is_ok()
+    pub fn was_safe_to_stop(&self) -> bool {
+        self.last_stop_check().is_ok()
     }
 
     /// The unavoidable effects of stopping this node, or the reasons not to, based on the latest health check. The list
     /// of reasons is empty until the quorum has been checked.
-    pub(crate) fn last_verdict_on_stop(&self) -> Result<Vec<String>, Vec<String>> {
+    pub(crate) fn last_stop_check(&self) -> Result<Vec<String>, Vec<String>> {
         let last = self.last.lock().clone();
         if !last.is_checked {
             return Err(Vec::new());
         }
-        self.judge_stop(last.view.as_ref().ok_or_else(|| vec![NO_CONTROLLER.to_owned()])?)
+        self.evaluate_stop(last.view.as_ref().ok_or_else(|| vec![NO_CONTROLLER.to_owned()])?)
     }
 
     /// The quorum's state at the latest check; `None` if there is no leader that a majority of voters responds to.
@@ -232,7 +232,7 @@ impl Health {
     }
 
     /// A summary of all brokers and partitions in the current image. It is computed once per image, on first use.
-    pub(crate) fn cluster_survey(&self) -> ClusterSurvey {
+    pub(crate) fn cluster_survey(&self) -> ClusterSummary {
         let config = self.services.config.load();
         let mut kept = self.cluster_survey.lock();
         let image = self.services.metadata.image();
@@ -243,19 +243,19 @@ impl Health {
         kept.1.clone()
     }
 
-    fn judge_stop(&self, view: &QuorumView) -> Result<Vec<String>, Vec<String>> {
+    fn evaluate_stop(&self, view: &QuorumView) -> Result<Vec<String>, Vec<String>> {
         // Read before the image, which therefore has at least these entries.
         let applied_end = self.services.metadata.applied_end();
         let image = self.services.metadata.image();
         let me = self.identity();
         let survey = self.survey(&image);
-        let mut objections = view.objections(me, &image);
-        objections.extend(survey.objections.iter().cloned().chain(disks::objection(&self.services)));
+        let mut stop_blockers = view.stop_blockers(me, &image);
+        stop_blockers.extend(survey.stop_blockers.iter().cloned().chain(disks::objection(&self.services)));
         if applied_end < view.committed {
-            objections.push("this node's metadata is not up to date, so the ISRs are unknown".into());
+            stop_blockers.push("this node's metadata is not up to date, so the ISRs are unknown".into());
         }
         match survey.too_few_replicas {
-            _ if !objections.is_empty() => Err(objections),
+            _ if !stop_blockers.is_empty() => Err(stop_blockers),
             _ if view.is_alone(me, &image) => {
                 Ok(vec!["this is the only node: stopping it makes the cluster unavailable".into()])
             }
@@ -271,7 +271,7 @@ impl Health {
     pub async fn watch(&self, looked: impl Fn()) {
         let services = &self.services;
         let mut conditions = ConditionLog::default();
-        let mut copies = CopyLog::default();
+        let mut copies = CatchUpLogger::default();
         let started = services.env.now();
         loop {
             let (view, findings) = self.query_quorum().await;
@@ -283,13 +283,13 @@ impl Health {
             let survey = self.survey(&services.metadata.image());
             let records_behind = self.lag(&survey.behind);
             let is_electing = view.is_none() && findings.iter().all(|one| one.condition != &Condition::REFUSED);
-            *self.last.lock() = Arc::new(HealthLook { is_checked: true, view, findings, records_behind });
+            *self.last.lock() = Arc::new(HealthCheckResult { is_checked: true, view, findings, records_behind });
             let now = services.env.now();
             let session = services.config.load().broker().broker_session_timeout_ms;
             conditions.note(&self.findings(), now, millis(session));
-            let progress = CopyProgress {
-                replicas: survey.behind.len() + survey.arriving.len(),
-                records_left: records_behind + self.lag(&survey.arriving),
+            let progress = CatchUpProgress {
+                replicas: survey.behind.len() + survey.adding_replicas.len(),
+                records_left: records_behind + self.lag(&survey.adding_replicas),
                 bytes_in: services.partitions.replication().figures.bytes_in.load(Ordering::Relaxed),
             };
             copies.note(progress, now);
@@ -302,21 +302,22 @@ impl Health {
     /// Queries the quorum leader. If there is no leader or a voter is unresponsive, also queries every controller,
     /// because their errors show the cause.
     async fn query_quorum(&self) -> (Option<QuorumView>, Vec<HealthFinding>) {
-        let silence = self.silence();
+        let response_timeout = self.response_timeout();
         let earlier = self.last.lock().view.as_ref().map(|view| view.state.high_watermark);
         let view = |state: QuorumState| {
             let committed = earlier.unwrap_or(state.high_watermark);
-            Some(QuorumView::new(state, silence.as_millis() as i64, committed)).filter(QuorumView::has_majority)
+            Some(QuorumView::new(state, response_timeout.as_millis() as i64, committed))
+                .filter(QuorumView::has_majority)
         };
-        let mut best = self.quorum_request.ask_leader(silence).await.and_then(view);
+        let mut best = self.quorum_request.ask_leader(response_timeout).await.and_then(view);
         let mut silent = Vec::new();
         let mut found = Vec::new();
         if !best.as_ref().is_some_and(QuorumView::is_complete) {
-            for response in self.quorum_request.ask_all(silence).await {
+            for response in self.quorum_request.ask_all(response_timeout).await {
                 match response {
                     Ok(state) => best = best.or_else(|| view(state?)),
-                    Err(Unreached::Silent(why)) => silent.push(why),
-                    Err(Unreached::Refused(details)) => {
+                    Err(ControllerUnreachable::Silent(why)) => silent.push(why),
+                    Err(ControllerUnreachable::Refused(details)) => {
                         found.push(HealthFinding { condition: &Condition::REFUSED, details })
                     }
                 }
@@ -335,7 +336,7 @@ impl Health {
     fn survey(&self, image: &ClusterImage) -> Arc<ReplicaSurvey> {
         let min_isr = self.services.config.load().broker().min_insync_replicas;
         let mut survey = self.survey.lock();
-        if survey.made_of != (image.index, min_isr) {
+        if survey.cache_key != (image.index, min_isr) {
             *survey = Arc::new(ReplicaSurvey::of(image, self.services.node, min_isr));
         }
         survey.clone()
@@ -362,7 +363,7 @@ impl Health {
     }
 
     /// How long a voter may go without responding.
-    fn silence(&self) -> Duration {
+    fn response_timeout(&self) -> Duration {
         millis(self.services.config.load().broker().controller_quorum_fetch_timeout_ms.max(500))
     }
 }

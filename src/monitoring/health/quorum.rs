@@ -24,9 +24,9 @@ pub struct OwnIdentity {
 pub struct QuorumView {
     pub state: QuorumState,
     /// A voter counts as responsive if the leader has heard from it since this time.
-    pub heard_since_ms: WallMillis,
+    pub contact_cutoff_ms: WallMillis,
     /// A node outside the quorum counts as responsive if it has fetched metadata since this time.
-    pub pulled_since_ms: WallMillis,
+    pub pull_cutoff_ms: WallMillis,
     /// A voter is lagging if its log ends before this offset, which is the high watermark of an earlier description.
     pub committed: Offset,
 }
@@ -48,9 +48,9 @@ impl OwnIdentity {
 impl QuorumView {
     /// Creates a view in which a voter may go `silence_ms` without responding.
     pub fn new(state: QuorumState, silence_ms: i64, committed: Offset) -> QuorumView {
-        let view = QuorumView { state, heard_since_ms: 0, pulled_since_ms: 0, committed };
-        let heard_since_ms = view.now_ms().saturating_sub(silence_ms).max(0);
-        QuorumView { heard_since_ms, pulled_since_ms: heard_since_ms - PULL_INTERVAL_MS, ..view }
+        let view = QuorumView { state, contact_cutoff_ms: 0, pull_cutoff_ms: 0, committed };
+        let contact_cutoff_ms = view.now_ms().saturating_sub(silence_ms).max(0);
+        QuorumView { contact_cutoff_ms, pull_cutoff_ms: contact_cutoff_ms - PULL_INTERVAL_MS, ..view }
     }
 
     /// The time at which the leader described the quorum. The leader's own fetch time is always current.
@@ -60,12 +60,12 @@ impl QuorumView {
 
     /// True if a majority of voters responds to the leader. Without a majority, the leader cannot commit anything.
     pub fn has_majority(&self) -> bool {
-        self.state.voters.iter().filter(|voter| self.responds(voter)).count() >= self.majority()
+        self.state.voters.iter().filter(|voter| self.is_responsive(voter)).count() >= self.majority()
     }
 
     /// True if every voter is responding.
     pub fn is_complete(&self) -> bool {
-        self.state.voters.iter().all(|voter| self.responds(voter))
+        self.state.voters.iter().all(|voter| self.is_responsive(voter))
     }
 
     /// The voters and the observers, for the overview.
@@ -77,7 +77,7 @@ impl QuorumView {
                 node: replica.id.0,
                 is_voter,
                 address: endpoint.map(|endpoint| endpoint.address.to_string()),
-                answers: if is_voter { self.responds(replica) } else { replica.fetched_ms >= self.pulled_since_ms },
+                answers: if is_voter { self.is_responsive(replica) } else { replica.fetched_ms >= self.pull_cutoff_ms },
                 heard_ms: (replica.fetched_ms >= 0).then(|| self.now_ms().saturating_sub(replica.fetched_ms).max(0)),
                 behind: (replica.log_end >= 0).then(|| high_watermark.saturating_sub(replica.log_end).max(0)),
             }
@@ -110,7 +110,7 @@ impl QuorumView {
         }
         let count = self.state.voters.len();
         for voter in &self.state.voters {
-            if !self.responds(voter) {
+            if !self.is_responsive(voter) {
                 let details = format!(
                     "{} (one of {count} voters) is not responding to controller {}",
                     named(voter),
@@ -130,8 +130,8 @@ impl QuorumView {
     pub fn unhealthy_voters(&self) -> UnhealthyVoters {
         let unhealthy = || self.state.voters.iter().filter(|voter| !self.counts(voter));
         UnhealthyVoters {
-            silent: unhealthy().filter(|voter| !self.responds(voter)).map(|voter| voter.id).collect(),
-            lagging: unhealthy().filter(|voter| self.responds(voter)).map(|voter| voter.id).collect(),
+            silent: unhealthy().filter(|voter| !self.is_responsive(voter)).map(|voter| voter.id).collect(),
+            lagging: unhealthy().filter(|voter| self.is_responsive(voter)).map(|voter| voter.id).collect(),
         }
     }
 
@@ -156,11 +156,11 @@ impl QuorumView {
     }
 
     /// The reasons not to stop this node that follow from the quorum's state.
-    pub fn objections(&self, me: OwnIdentity, image: &ClusterImage) -> Vec<String> {
+    pub fn stop_blockers(&self, me: OwnIdentity, image: &ClusterImage) -> Vec<String> {
         if self.is_alone(me, image) {
             return Vec::new();
         }
-        let mut objections = Vec::new();
+        let mut stop_blockers = Vec::new();
         // A node that is shutting down keeps responding until it exits.
         let stays = |id: BrokerId| image.brokers.by_id(id).is_none() || image.brokers.is_active(id);
         let others = self.state.voters.iter().filter(|voter| !me.is(voter));
@@ -168,21 +168,21 @@ impl QuorumView {
         let all = self.state.voters.len();
         let needed = self.majority();
         if left < needed {
-            objections
+            stop_blockers
                 .push(format!("the quorum would be lost: it needs {needed} of {all} voters, and {left} would remain"));
         }
         // An unavailable broker stays in every ISR until it is fenced.
         let unfenced = image.brokers.iter().filter(|broker| !broker.fenced && broker.id != me.node);
         for broker in unfenced.filter(|broker| self.is_gone(broker.id)) {
-            objections.push(format!("broker {} is not responding and is not fenced yet", broker.id));
+            stop_blockers.push(format!("broker {} is not responding and is not fenced yet", broker.id));
         }
-        objections
+        stop_blockers
     }
 
     /// True if the leader has not heard from `node` recently, either as a voter or as an observer.
     fn is_gone(&self, node: BrokerId) -> bool {
-        let voters = self.state.voters.iter().map(|voter| (voter.id, self.responds(voter)));
-        let observers = self.state.observers.iter().map(|one| (one.id, one.fetched_ms >= self.pulled_since_ms));
+        let voters = self.state.voters.iter().map(|voter| (voter.id, self.is_responsive(voter)));
+        let observers = self.state.observers.iter().map(|one| (one.id, one.fetched_ms >= self.pull_cutoff_ms));
         !voters.chain(observers).any(|(id, is_heard)| id == node && is_heard)
     }
 
@@ -194,8 +194,8 @@ impl QuorumView {
         self.state.voters.len() / 2 + 1
     }
 
-    fn responds(&self, voter: &QuorumReplica) -> bool {
-        voter.fetched_ms >= self.heard_since_ms
+    fn is_responsive(&self, voter: &QuorumReplica) -> bool {
+        voter.fetched_ms >= self.contact_cutoff_ms
     }
 
     fn lags(&self, voter: &QuorumReplica) -> bool {
@@ -203,7 +203,7 @@ impl QuorumView {
     }
 
     fn counts(&self, voter: &QuorumReplica) -> bool {
-        self.responds(voter) && !self.lags(voter)
+        self.is_responsive(voter) && !self.lags(voter)
     }
 }
 
@@ -245,20 +245,20 @@ mod tests {
 
     #[test]
     fn a_voter_may_stop_if_most_voters_stay_and_have_everything() {
-        let may_stop = |voters: &[(i64, Offset)]| view(voters).objections(ME, &with_broker(1)).is_empty();
+        let may_stop = |voters: &[(i64, Offset)]| view(voters).stop_blockers(ME, &with_broker(1)).is_empty();
         let good = (0, 10);
         let silent = (2001, 10);
         let behind = (0, 9);
         assert!(may_stop(&[good]) && may_stop(&[good; 3]) && may_stop(&[good, good, good, good, silent]));
         assert!(may_stop(&[behind, good, good]), "nothing depends on this one");
         assert!(!may_stop(&[good; 2]) && !may_stop(&[good, good, silent]) && !may_stop(&[good, good, behind]));
-        assert!(!view(&[good]).objections(ME, &with_broker(2)).is_empty(), "broker 2 needs its controller");
-        let unfenced = view(&[good, good, good, good, silent]).objections(ME, &with_broker(5));
+        assert!(!view(&[good]).stop_blockers(ME, &with_broker(2)).is_empty(), "broker 2 needs its controller");
+        let unfenced = view(&[good, good, good, good, silent]).stop_blockers(ME, &with_broker(5));
         assert_eq!(unfenced, ["broker 5 is not responding and is not fenced yet"]);
-        assert_eq!(view(&[good; 3]).objections(ME, &with_broker(4)).len(), 1, "the leader has never heard of it");
+        assert_eq!(view(&[good; 3]).stop_blockers(ME, &with_broker(4)).len(), 1, "the leader has never heard of it");
         let leaving = Broker { shutting_down: Some(5), ..Broker::plain(3) };
         let image = ClusterImage::default().replay(&[MetadataRecord::RegisterBroker(leaving)]);
-        assert_eq!(view(&[good; 3]).objections(ME, &image).len(), 1, "voter 3 is about to end");
+        assert_eq!(view(&[good; 3]).stop_blockers(ME, &image).len(), 1, "voter 3 is about to end");
     }
 
     #[test]

@@ -13,14 +13,14 @@ const NAMED_MAX: usize = 10;
 #[derive(Default)]
 pub struct ReplicaSurvey {
     /// The inputs of this survey: the image index and the default `min.insync.replicas`.
-    pub made_of: (ImageIndex, i32),
+    pub cache_key: (ImageIndex, i32),
     /// Replicas that are not in the ISR of a partition with a leader.
     pub behind: Vec<TopicIdPartition>,
     /// Replicas that a reassignment is adding. They are not included in `behind`, because the partition does not depend
     /// on them yet.
-    pub arriving: Vec<TopicIdPartition>,
+    pub adding_replicas: Vec<TopicIdPartition>,
     /// Partitions that need this node in their ISR, one per line.
-    pub objections: Vec<String>,
+    pub stop_blockers: Vec<String>,
     /// The number of partitions that have too few replicas to meet `min.insync.replicas` if any one of them stops.
     pub too_few_replicas: usize,
     /// See [`cluster::describe`].
@@ -29,9 +29,9 @@ pub struct ReplicaSurvey {
 
 impl ReplicaSurvey {
     pub fn of(image: &ClusterImage, node: BrokerId, default_min_isr: i32) -> ReplicaSurvey {
-        let made_of = (image.index, default_min_isr);
+        let cache_key = (image.index, default_min_isr);
         let cluster_problems = cluster::describe(image, node);
-        let mut survey = ReplicaSurvey { made_of, cluster_problems, ..ReplicaSurvey::default() };
+        let mut survey = ReplicaSurvey { cache_key, cluster_problems, ..ReplicaSurvey::default() };
         let mut endangered = 0;
         for topic in image.topics.iter() {
             let min_isr = min_isr_of(image, &topic.name, default_min_isr);
@@ -40,7 +40,8 @@ impl ReplicaSurvey {
                     continue;
                 }
                 if !partition.isr.contains(&node) {
-                    let list = if partition.adding.contains(&node) { &mut survey.arriving } else { &mut survey.behind };
+                    let list =
+                        if partition.adding.contains(&node) { &mut survey.adding_replicas } else { &mut survey.behind };
                     list.push(TopicIdPartition { topic: topic.id, partition: index });
                     continue;
                 }
@@ -53,7 +54,7 @@ impl ReplicaSurvey {
                     if endangered <= NAMED_MAX {
                         let name = &topic.name;
                         let left = counted(left, "in-sync replica");
-                        survey.objections.push(format!(
+                        survey.stop_blockers.push(format!(
                             "without this node, {name}-{index} would have {left}, min.insync.replicas is {min_isr}"
                         ));
                     }
@@ -61,7 +62,7 @@ impl ReplicaSurvey {
             }
         }
         if endangered > NAMED_MAX {
-            survey.objections.push(format!("and {}", counted(endangered - NAMED_MAX, "more partition")));
+            survey.stop_blockers.push(format!("and {}", counted(endangered - NAMED_MAX, "more partition")));
         }
         survey
     }
@@ -92,7 +93,7 @@ mod tests {
             MetadataRecord::Partition { topic: KafkaUuid(7), index: 0, registration },
         ]);
         let found = ReplicaSurvey::of(&image, BrokerId(1), 2);
-        [found.behind.len(), found.arriving.len(), found.objections.len(), found.too_few_replicas]
+        [found.behind.len(), found.adding_replicas.len(), found.stop_blockers.len(), found.too_few_replicas]
     }
 
     #[test]

@@ -1,22 +1,22 @@
 //! Summarizes all brokers and partitions of a metadata image for the overview, in one scan of all partitions. Pure.
 
-use crate::health::cluster::why_offline;
+use crate::health::cluster::offline_reason;
 use crate::health::replicas::min_isr_of;
-use ottla_admin::nodes::{ClusterSurvey, SurveyedBroker};
+use ottla_admin::nodes::{BrokerSummary, ClusterSummary};
 use ottla_base::ids::{BrokerId, internal_topics};
 use ottla_metadata::{ClusterImage, PartitionRegistration};
 
 /// Summarizes the cluster. Broker addresses are taken from `listener`.
-pub fn survey_cluster(image: &ClusterImage, listener: &str, default_min_isr: i32) -> ClusterSurvey {
-    let mut survey = ClusterSurvey { metadata_offset: image.index.next_offset, ..ClusterSurvey::default() };
+pub fn survey_cluster(image: &ClusterImage, listener: &str, default_min_isr: i32) -> ClusterSummary {
+    let mut survey = ClusterSummary { metadata_offset: image.index.next_offset, ..ClusterSummary::default() };
     for broker in image.brokers.iter() {
         let endpoint = broker.endpoints.iter().find(|endpoint| endpoint.listener == listener);
-        let surveyed = SurveyedBroker {
+        let surveyed = BrokerSummary {
             address: endpoint.map(|endpoint| format!("{}:{}", endpoint.host, endpoint.port)),
             rack: broker.rack.clone(),
             is_fenced: broker.fenced,
             is_stopping: broker.shutting_down.is_some(),
-            ..SurveyedBroker::default()
+            ..BrokerSummary::default()
         };
         survey.brokers.insert(broker.id.0, surveyed);
     }
@@ -30,7 +30,7 @@ pub fn survey_cluster(image: &ClusterImage, listener: &str, default_min_isr: i32
         let min_isr = min_isr_of(image, &topic.name, default_min_isr);
         for (index, partition) in (0..).zip(&topic.partitions) {
             for replica in &partition.replicas {
-                let unregistered = || SurveyedBroker { is_fenced: true, ..SurveyedBroker::default() };
+                let unregistered = || BrokerSummary { is_fenced: true, ..BrokerSummary::default() };
                 let broker = survey.brokers.entry(replica.0).or_insert_with(unregistered);
                 broker.hosted += 1;
                 broker.led += usize::from(partition.leader == Some(*replica));
@@ -40,13 +40,13 @@ pub fn survey_cluster(image: &ClusterImage, listener: &str, default_min_isr: i32
             let replicas = partition.replicas.len();
             if partition.leader.is_none() {
                 let eligible = partition.isr.iter().chain(&partition.elr).map(|broker| broker.0);
-                survey.offline.note(name, eligible, || why_offline(image, partition));
-            } else if in_sync < min_isr.min(replicas) && lacking(partition).next().is_some() {
+                survey.offline.note(name, eligible, || offline_reason(image, partition));
+            } else if in_sync < min_isr.min(replicas) && out_of_sync_brokers(partition).next().is_some() {
                 let why = || format!("{in_sync} of {replicas} replicas in sync, but min.insync.replicas is {min_isr}");
-                survey.under_min_isr.note(name, lacking(partition), why);
-            } else if lacking(partition).next().is_some() {
+                survey.under_min_isr.note(name, out_of_sync_brokers(partition), why);
+            } else if out_of_sync_brokers(partition).next().is_some() {
                 let why = || format!("{in_sync} of {replicas} replicas in sync");
-                survey.under_replicated.note(name, lacking(partition), why);
+                survey.under_replicated.note(name, out_of_sync_brokers(partition), why);
             }
         }
     }
@@ -54,7 +54,7 @@ pub fn survey_cluster(image: &ClusterImage, listener: &str, default_min_isr: i32
 }
 
 /// The brokers whose replicas are out of sync, excluding replicas that a reassignment is still adding.
-fn lacking(partition: &PartitionRegistration) -> impl Iterator<Item = i32> {
+fn out_of_sync_brokers(partition: &PartitionRegistration) -> impl Iterator<Item = i32> {
     let is_missed = |replica: &&BrokerId| !partition.isr.contains(replica) && !partition.adding.contains(replica);
     partition.replicas.iter().filter(is_missed).map(|replica| replica.0)
 }

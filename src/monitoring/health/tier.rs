@@ -6,17 +6,17 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::health::finding::{HealthFinding, counted};
-use ottla_api::{Services, survey_tier};
+use ottla_api::{Services, summarize_tier};
 use ottla_base::ids::WallMillis;
-use ottla_base::phrases::{byte_size, time_span};
+use ottla_base::phrases::{byte_size, format_duration};
 use ottla_config::BrokerSettings;
-use ottla_metadata::tier::{RemoteKind, TierStanding};
+use ottla_metadata::tier::{RemoteKind, TierOwnershipState};
 use ottla_metadata::{ClusterImage, awaited_by};
 use ottla_metrics::Condition;
-use ottla_tier_format::{TierFailure, TierWork};
+use ottla_tier_format::{TierFailure, TierOperation};
 
 /// The upload check scans all hosted partitions, so its result is cached for this multiple of the time it took.
-const KEPT_FACTOR: u32 = 100;
+const CACHE_TTL_FACTOR: u32 = 100;
 /// The number of upload intervals after which uploads are lagging, and of restore point intervals after which the
 /// restore point is out of date.
 const UPLOAD_INTERVALS_MAX: i64 = 10;
@@ -25,7 +25,7 @@ const RESTORE_INTERVALS_MAX: i64 = 3;
 const LATE_MS_MIN: i64 = 5000;
 /// An operation that is never requested again never succeeds again, so its failure expires after this time plus two
 /// intervals.
-const FAILURE_KEPT_MS: i64 = 60_000;
+const FAILURE_EXPIRY_MS: i64 = 60_000;
 const JOB_OPEN_MS_MAX: i64 = 24 * 3_600_000;
 
 /// The cached finding about upload lag, and its expiry time.
@@ -44,13 +44,13 @@ impl TierHealth {
             let age_ms = meters.restore_point_ms().map(|at_ms| now_ms - at_ms).filter(|age_ms| *age_ms > limit_ms);
             all.extend([
                 (&Condition::TIER_OTHER_OWNER, image.tier.owner.other.map(|it| other_owner(image, it))),
-                (&Condition::TIER_FAILS, failing(&meters.failures(), settings, now_ms)),
-                (&Condition::TIER_LAGS, self.lagging(services, settings)),
-                (&Condition::RESTORE_POINT_OLD, age_ms.map(|ms| format!("last written {} ago", time_span(ms)))),
+                (&Condition::TIER_FAILING, failing(&meters.failures(), settings, now_ms)),
+                (&Condition::TIER_LAGGING, self.lagging(services, settings)),
+                (&Condition::RESTORE_POINT_OLD, age_ms.map(|ms| format!("last written {} ago", format_duration(ms)))),
             ]);
         } else if config.has_role("broker") && needs_tier(image) {
             let details = "ottla.tier.url is not set on this broker, but topics have records in tiered storage";
-            all.push((&Condition::TIER_FAILS, Some(details.into())));
+            all.push((&Condition::TIER_FAILING, Some(details.into())));
         }
         all.into_iter()
             .filter_map(|(condition, details)| Some(HealthFinding { condition, details: details? }))
@@ -62,13 +62,13 @@ impl TierHealth {
         let began = services.env.now();
         if kept.0.is_none_or(|until| began >= until) {
             let limit_ms = late_ms(settings.remote_log_manager_task_interval_ms, UPLOAD_INTERVALS_MAX);
-            let partitions = survey_tier(services, None).into_iter().flat_map(|topic| topic.partitions);
+            let partitions = summarize_tier(services, None).into_iter().flat_map(|topic| topic.partitions);
             let late: Vec<_> = partitions.map(|it| it.sizes).filter(|sizes| sizes.lag_ms > limit_ms).collect();
             let details = late.iter().map(|sizes| sizes.lag_ms).max().map(|lag_ms| {
                 let bytes = byte_size(late.iter().map(|sizes| sizes.lag_bytes).sum());
-                format!("{bytes} in {}, overdue by {}", counted(late.len(), "partition"), time_span(lag_ms))
+                format!("{bytes} in {}, overdue by {}", counted(late.len(), "partition"), format_duration(lag_ms))
             });
-            *kept = (Some(began + (services.env.now() - began) * KEPT_FACTOR), details);
+            *kept = (Some(began + (services.env.now() - began) * CACHE_TTL_FACTOR), details);
         }
         kept.1.clone()
     }
@@ -79,13 +79,13 @@ fn late_ms(interval_ms: i64, intervals: i64) -> i64 {
 }
 
 fn other_owner(image: &ClusterImage, generation: i64) -> String {
-    match TierStanding::of(image) {
-        TierStanding::Recovered(_) | TierStanding::Rebuilding(_) => {
+    match TierOwnershipState::of(image) {
+        TierOwnershipState::Recovered(_) | TierOwnershipState::Rebuilding(_) => {
             "tiered storage metadata is being loaded from the bucket; tiered topics reject writes until loading \
              completes"
                 .into()
         }
-        TierStanding::Adopted(_) => {
+        TierOwnershipState::Adopted(_) => {
             "this restored cluster will not write to the bucket until it has checked that the original cluster has \
              stopped using the bucket"
                 .into()
@@ -104,25 +104,27 @@ fn other_owner(image: &ClusterImage, generation: i64) -> String {
 }
 
 /// The failure that has lasted longest.
-fn failing(failures: &[(TierWork, TierFailure)], settings: &BrokerSettings, now_ms: WallMillis) -> Option<String> {
-    let is_recent = |(work, failure): &&(TierWork, TierFailure)| {
+fn failing(failures: &[(TierOperation, TierFailure)], settings: &BrokerSettings, now_ms: WallMillis) -> Option<String> {
+    let is_recent = |(work, failure): &&(TierOperation, TierFailure)| {
         let interval_ms = match work {
-            TierWork::Fetch | TierWork::Start => 0,
-            TierWork::Copy | TierWork::Delete | TierWork::Rewrite => settings.remote_log_manager_task_interval_ms,
-            TierWork::Keep | TierWork::Audit => settings.ottla_tier_restore_point_interval_ms,
+            TierOperation::Fetch | TierOperation::Start => 0,
+            TierOperation::Copy | TierOperation::Delete | TierOperation::Rewrite => {
+                settings.remote_log_manager_task_interval_ms
+            }
+            TierOperation::Keep | TierOperation::Audit => settings.ottla_tier_restore_point_interval_ms,
         };
-        now_ms - failure.last_ms - FAILURE_KEPT_MS <= interval_ms.saturating_mul(2)
+        now_ms - failure.last_ms - FAILURE_EXPIRY_MS <= interval_ms.saturating_mul(2)
     };
     let (work, failure) = failures.iter().filter(is_recent).min_by_key(|(_, failure)| failure.since_ms)?;
     let work = match work {
-        TierWork::Copy => "uploads",
-        TierWork::Fetch | TierWork::Start => "reads",
-        TierWork::Delete => "deletions",
-        TierWork::Keep => "attempts to write restore points or delete objects",
-        TierWork::Rewrite => "object rewrites",
-        TierWork::Audit => "bucket checks",
+        TierOperation::Copy => "uploads",
+        TierOperation::Fetch | TierOperation::Start => "reads",
+        TierOperation::Delete => "deletions",
+        TierOperation::Keep => "attempts to write restore points or delete objects",
+        TierOperation::Rewrite => "object rewrites",
+        TierOperation::Audit => "bucket checks",
     };
-    Some(format!("{work} have been failing for {}: {}", time_span(now_ms - failure.since_ms), failure.why))
+    Some(format!("{work} have been failing for {}: {}", format_duration(now_ms - failure.since_ms), failure.why))
 }
 
 fn needs_tier(image: &ClusterImage) -> bool {
@@ -136,7 +138,7 @@ fn open_job(image: &ClusterImage, now_ms: WallMillis) -> Option<String> {
     let awaited =
         brokers.iter().map(|broker| format!("broker {broker}")).chain(awaits_tier.then(|| "tiered storage".into()));
     let id = state.order.id;
-    let age = time_span(now_ms - state.order.given_ms);
+    let age = format_duration(now_ms - state.order.given_ms);
     Some(format!("job {id} started {age} ago and is waiting for {}", awaited.collect::<Vec<_>>().join(", ")))
 }
 
@@ -166,7 +168,7 @@ mod tests {
     #[test]
     fn a_failure_that_is_not_repeated_is_forgotten() {
         let failure = |work, since_ms| (work, TierFailure { since_ms, last_ms: 2000, why: "503".into() });
-        let failures = [failure(TierWork::Copy, 2000), failure(TierWork::Fetch, 1000)];
+        let failures = [failure(TierOperation::Copy, 2000), failure(TierOperation::Fetch, 1000)];
         let at = |now_ms| failing(&failures, &BrokerSettings::read(&|_| None), now_ms);
         assert_eq!(at(3000).as_deref(), Some("reads have been failing for 2 s: 503"));
         assert_eq!(at(92_000).as_deref(), Some("uploads have been failing for 1 min 30 s: 503"));

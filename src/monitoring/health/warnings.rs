@@ -34,7 +34,7 @@ impl ConditionLog {
                 continue;
             }
             let (since, warned) = self.0.entry(condition.name).or_insert((now, None));
-            if now >= warned.map_or(*since + session * condition.sessions_unlogged, |at| at + REPEAT_AFTER) {
+            if now >= warned.map_or(*since + session * condition.grace_sessions, |at| at + REPEAT_AFTER) {
                 *warned = Some(now);
                 lines.for_each(|finding| tracing::warn!(condition = condition.name, "{finding}"));
             }
@@ -44,7 +44,7 @@ impl ConditionLog {
 
 /// The catch-up progress of the replicas outside the ISR.
 #[derive(Clone, Copy, Default)]
-pub struct CopyProgress {
+pub struct CatchUpProgress {
     pub replicas: usize,
     /// The number of committed records that the replicas are missing, as reported by their leaders.
     pub records_left: i64,
@@ -54,7 +54,7 @@ pub struct CopyProgress {
 
 /// Logs the progress of a node that is copying its data from the leaders.
 #[derive(Default)]
-pub struct CopyLog {
+pub struct CatchUpLogger {
     /// The total bytes fetched at the last time when no replica was behind.
     bytes_before: u64,
     /// When the first line of this copy was written.
@@ -63,9 +63,9 @@ pub struct CopyLog {
     logged: Option<Instant>,
 }
 
-impl CopyLog {
-    pub fn note(&mut self, progress: CopyProgress, now: Instant) {
-        let CopyProgress { replicas, records_left, bytes_in } = progress;
+impl CatchUpLogger {
+    pub fn note(&mut self, progress: CatchUpProgress, now: Instant) {
+        let CatchUpProgress { replicas, records_left, bytes_in } = progress;
         let fetched_mb = (bytes_in - self.bytes_before) / 1_000_000;
         if replicas == 0 {
             if let Some(began) = self.began.take() {

@@ -15,11 +15,11 @@ use ottla_metadata::jobs::{erasures_in_tier, newest_archived};
 use ottla_metadata::tier::{RemoteKind, RemoteLog, Run};
 use ottla_metadata::{ClusterImage, Topic};
 use ottla_records::clean::AbortedRanges;
-use ottla_records::{BatchBuilder, BatchHeader, EndMarker, Record, RecordChoice, Timestamps};
+use ottla_records::{BatchBuilder, BatchHeader, BatchRecordSelection, EndMarker, Record, Timestamps};
 use ottla_storage::dirs::DataDir;
-use ottla_storage::log::{FollowerBatches, FollowerRefused, PartitionLog};
-use ottla_storage::rewrite_progress::RewriteGoal;
-use ottla_tier_format::{Packs, RunHead, TierError};
+use ottla_storage::log::{FollowerAppendError, FollowerBatches, PartitionLog};
+use ottla_storage::rewrite_progress::RewriteTarget;
+use ottla_tier_format::{Packs, RunHeader, TierError};
 
 /// Records in one batch of corrections.
 const CORRECTIONS_MAX: usize = 1000;
@@ -30,7 +30,7 @@ const IF_REPLACED: &str = "If other nodes of the restored cluster are already ru
     records";
 
 /// The inputs for loading one replica.
-pub(super) struct LogLoad<'a> {
+pub(super) struct ReplicaLoader<'a> {
     pub packs: &'a Packs,
     pub image: &'a ClusterImage,
     pub ends: &'a RestoredEnds,
@@ -44,13 +44,13 @@ pub(super) struct LogLoad<'a> {
     pub segment_ms: i64,
 }
 
-impl LogLoad<'_> {
+impl ReplicaLoader<'_> {
     /// Creates the log, and returns its size in bytes.
     pub(super) async fn run(&self) -> Result<u64, String> {
         let mut log = self.target.create_log(self.id, |_| {}).map_err(|failure| failure.0)?;
         // The archived jobs have already been applied in the tier, and the copy of the archive may lack the newest
         // ones.
-        let goal = RewriteGoal { order: newest_archived(&self.image.orders, self.id.topic), is_encrypted: false };
+        let goal = RewriteTarget { order: newest_archived(&self.image.orders, self.id.topic), is_encrypted: false };
         log.aim_at(goal).map_err(|failure| failure.0)?;
         if let Some((kind, remote)) = in_bucket(self.image, self.id) {
             let start = if kind == RemoteKind::Tiered { remote.end } else { remote.start };
@@ -96,7 +96,7 @@ impl LogLoad<'_> {
         forget_producers(log)
     }
 
-    async fn fetch(&self, run: &Run) -> Result<(RunHead, Vec<Vec<Bytes>>), String> {
+    async fn fetch(&self, run: &Run) -> Result<(RunHeader, Vec<Vec<Bytes>>), String> {
         self.packs.whole(self.id, run).await.map_err(|error| match error {
             TierError::Missing(_) => format!("{error}. {IF_REPLACED}"),
             _ => error.to_string(),
@@ -124,9 +124,9 @@ impl LogLoad<'_> {
         let appended = FollowerBatches::check(batches, LeaderEpoch::MAX)
             .and_then(|batches| log.append_follower(batches, (Offset::MAX, self.now_ms, self.segment_ms), |_| {}));
         let end = appended.map_err(|refused| match refused {
-            FollowerRefused::Unsound(why) => why,
-            FollowerRefused::Overlap { base, .. } => format!("the copy in the bucket contains offset {base} twice"),
-            FollowerRefused::Storage(_) => {
+            FollowerAppendError::Unsound(why) => why,
+            FollowerAppendError::Overlap { base, .. } => format!("the copy in the bucket contains offset {base} twice"),
+            FollowerAppendError::Storage(_) => {
                 let why = self.target.engine().failure().map_or("the disk is full".into(), |it| it.0);
                 format!("{}: {why}", self.target.path.display())
             }
@@ -142,7 +142,7 @@ fn forget_producers(log: &mut PartitionLog) -> Result<(), String> {
     log.keep_only_producers(|_| false).map_err(|failure| failure.0)
 }
 
-fn replay(journal: &mut JournalState, head: &RunHead, batches: &[Bytes], start: Offset) -> Result<(), String> {
+fn replay(journal: &mut JournalState, head: &RunHeader, batches: &[Bytes], start: Offset) -> Result<(), String> {
     let mut aborted = AbortedRanges::default();
     head.aborted.iter().for_each(|it| aborted.add(it.producer_id, it.first_offset, it.last_offset));
     for batch in batches {
@@ -150,7 +150,7 @@ fn replay(journal: &mut JournalState, head: &RunHead, batches: &[Bytes], start: 
         if header.is_control() || aborted.has(&header) {
             continue;
         }
-        let malformed = ottla_records::visit_records(batch, &RecordChoice::since(start), |record: Record| {
+        let malformed = ottla_records::visit_records(batch, &BatchRecordSelection::since(start), |record: Record| {
             let replayed = journal.replay(record.key.as_deref().unwrap_or_default(), record.value.as_deref());
             replayed.map_or_else(ControlFlow::Break, ControlFlow::Continue)
         });

@@ -21,7 +21,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use crate::kafka::{TargetDirs, Transfer, UnfinishedMark};
+use crate::kafka::{TargetDirs, Transfer, UnfinishedMarker};
 use image::{old_brokers, restored_image};
 use ottla_base::env::Env;
 use ottla_base::ids::BrokerId;
@@ -29,17 +29,17 @@ use ottla_base::timestamps::timestamp_text;
 use ottla_encryption::RootKeys;
 use ottla_metadata::ClusterImage;
 use ottla_metadata::tier::TierOwner;
-use ottla_metadata::tier_retention::keep_if_unknown;
+use ottla_metadata::tier_retention::retain_if_unknown;
 use ottla_tier_format::{Packs, RestorePoint, RestorePointName};
 use ottla_tier_store::Bucket;
 use plan::{OpenRestore, RestorePlan, id_list};
 pub use points::ListedPoint;
-pub use statement::RestoreStatement;
-use writing::NodeWriting;
+pub use statement::RestoreSummary;
+use writing::RestoredNodeWriter;
 
 /// The command-line options of a restore.
 #[derive(Default)]
-pub struct RestoreChoices {
+pub struct ClusterRestoreOptions {
     /// Needed only if the bucket holds several clusters.
     pub cluster_id: Option<String>,
     /// If empty, the brokers of the restore in progress or of the lost cluster are used.
@@ -55,7 +55,7 @@ pub struct RestoreChoices {
 pub struct ClusterRestore<'a> {
     env: &'a Env,
     transfer: &'a Transfer<'a>,
-    choices: &'a RestoreChoices,
+    options: &'a ClusterRestoreOptions,
     packs: Packs,
     plan: RestorePlan,
     /// The bytes of the restore point, if this node is the first, and stores the plan.
@@ -69,25 +69,25 @@ impl<'a> ClusterRestore<'a> {
     pub async fn examine(
         env: &'a Env,
         transfer: &'a Transfer<'a>,
-        choices: &'a RestoreChoices,
+        options: &'a ClusterRestoreOptions,
     ) -> Result<ClusterRestore<'a>, String> {
-        ClusterRestore::examine_at(env, transfer, choices, None).await
+        ClusterRestore::examine_at(env, transfer, options, None).await
     }
 
     async fn examine_at(
         env: &'a Env,
         transfer: &'a Transfer<'a>,
-        choices: &'a RestoreChoices,
+        options: &'a ClusterRestoreOptions,
         point: Option<RestorePointName>,
     ) -> Result<ClusterRestore<'a>, String> {
-        if !choices.is_dry_run {
-            UnfinishedMark::Import.check(transfer)?;
+        if !options.is_dry_run {
+            UnfinishedMarker::Import.check(transfer)?;
         }
-        let packs = find_cluster(env, transfer, choices).await?;
+        let packs = find_cluster(env, transfer, options).await?;
         let (newest, previous) = packs.owner().await.map_err(|error| error.to_string())?;
         let open = OpenRestore::find(&packs).await?;
         let next = newest.max(open.as_ref().map_or(0, |open| open.plan.owner.generation)).saturating_add(1);
-        let (bytes, plan) = match joined(open, next, transfer.node(), choices, env.wall_ms())? {
+        let (bytes, plan) = match joined(open, next, transfer.node(), options, env.wall_ms())? {
             Some(open) if point.is_some() && points::chosen(&packs, point).await.is_ok_and(|it| it != open.point) => {
                 let begun = open.plan.owner.generation;
                 let new = format!("--generation {next}");
@@ -103,13 +103,13 @@ impl<'a> ClusterRestore<'a> {
             packs.decode_restore_point(&bytes).await.map_err(|error| error.to_string())?;
         let unstored = plan.is_none().then_some(bytes);
         let owner = TierOwner { generation: next, token: env.random_uuid(), previous, other: None };
-        let plan = plan.map_or_else(|| new_plan(transfer, choices, &image, owner, env.wall_ms()), Ok)?;
+        let plan = plan.map_or_else(|| new_plan(transfer, options, &image, owner, env.wall_ms()), Ok)?;
         check_node(transfer, &plan, &image)?;
         let image = restored_image(&image, &plan, transfer.config.voters().is_empty().into())?;
-        let retention = Vec::from_iter(keep_if_unknown(&image, transfer.config));
+        let retention = Vec::from_iter(retain_if_unknown(&image, transfer.config));
         let image = ClusterImage { index: image.index, ..image.replay(&retention) };
         let packs = packs.patient();
-        Ok(ClusterRestore { env, transfer, choices, packs, plan, unstored, written_ms, image })
+        Ok(ClusterRestore { env, transfer, options, packs, plan, unstored, written_ms, image })
     }
 
     /// The confirmation prompt for the operator, or `None` if another node has already started this restore.
@@ -123,8 +123,8 @@ impl<'a> ClusterRestore<'a> {
         self.unstored.is_some().then_some(request)
     }
 
-    pub fn statement(&self) -> RestoreStatement {
-        RestoreStatement::new(&self.image, &self.plan, self.written_ms)
+    pub fn statement(&self) -> RestoreSummary {
+        RestoreSummary::new(&self.image, &self.plan, self.written_ms)
     }
 
     /// Fails if the bucket lacks packs that the restored cluster needs, or if one of their keys cannot be opened.
@@ -133,14 +133,14 @@ impl<'a> ClusterRestore<'a> {
     }
 
     /// Claims the bucket and writes the directories. Returns the summary and the next steps. Blocks its thread.
-    pub async fn carry_out(mut self) -> Result<(RestoreStatement, String), String> {
+    pub async fn carry_out(mut self) -> Result<(RestoreSummary, String), String> {
         let cluster = self.image.cluster_id.to_string();
         let bytes = self.writing().bytes();
-        let targets = TargetDirs::take(self.env, self.transfer, UnfinishedMark::Import, &cluster, bytes)?;
+        let targets = TargetDirs::take(self.env, self.transfer, UnfinishedMarker::Import, &cluster, bytes)?;
         if let Some(point) = &self.unstored
             && !self.plan.create(&self.packs, point).await?
         {
-            self = ClusterRestore::examine(self.env, self.transfer, self.choices).await?;
+            self = ClusterRestore::examine(self.env, self.transfer, self.options).await?;
             if self.unstored.is_some() {
                 return Err("cannot start the restore: another node started a separate restore at the same time".into());
             }
@@ -155,9 +155,9 @@ impl<'a> ClusterRestore<'a> {
         Ok((self.statement(), self.next_steps(&left)))
     }
 
-    fn writing(&self) -> NodeWriting<'_> {
+    fn writing(&self) -> RestoredNodeWriter<'_> {
         let ClusterRestore { env, transfer, packs, plan, image, .. } = self;
-        NodeWriting { env, transfer, packs, plan, image }
+        RestoredNodeWriter { env, transfer, packs, plan, image }
     }
 
     fn next_steps(&self, left: &BTreeSet<BrokerId>) -> String {
@@ -186,33 +186,33 @@ impl<'a> ClusterRestore<'a> {
 pub async fn examine_restore_point<'a>(
     env: &'a Env,
     transfer: &'a Transfer<'a>,
-    choices: &'a RestoreChoices,
+    options: &'a ClusterRestoreOptions,
     name: &str,
 ) -> Result<ClusterRestore<'a>, String> {
     let malformed = || format!("invalid value \"{name}\" for --restore-point: expected a name shown by --list");
-    ClusterRestore::examine_at(env, transfer, choices, Some(RestorePointName::parse(name).ok_or_else(malformed)?)).await
+    ClusterRestore::examine_at(env, transfer, options, Some(RestorePointName::parse(name).ok_or_else(malformed)?)).await
 }
 
 /// Lists the restore points of the selected cluster, oldest first.
 pub async fn list_restore_points(
     env: &Env,
     transfer: &Transfer<'_>,
-    choices: &RestoreChoices,
+    options: &ClusterRestoreOptions,
 ) -> Result<Vec<ListedPoint>, String> {
-    points::list(&find_cluster(env, transfer, choices).await?).await
+    points::list(&find_cluster(env, transfer, options).await?).await
 }
 
 /// Finds the selected cluster's objects in the bucket.
-async fn find_cluster(env: &Env, transfer: &Transfer<'_>, choices: &RestoreChoices) -> Result<Packs, String> {
+async fn find_cluster(env: &Env, transfer: &Transfer<'_>, options: &ClusterRestoreOptions) -> Result<Packs, String> {
     let unset = "ottla.tier.url is not set. Specify the node's configuration file with --config FILE";
     let bucket = Bucket::open(env, transfer.config)?.ok_or(unset)?;
-    let bucket = if choices.is_dry_run { bucket.read_only() } else { bucket };
+    let bucket = if options.is_dry_run { bucket.read_only() } else { bucket };
     let root = transfer.config.broker().root_key_source().map(RootKeys::load);
     let root = root.transpose().map_err(|error| error.to_string())?;
     let mut found = Vec::new();
     for cluster in bucket.folders().await.map_err(|error| format!("ottla.tier.url: {error}"))? {
         let packs = Packs::new(env, bucket.below(&cluster), root.clone());
-        let is_requested = choices.cluster_id.as_ref().is_none_or(|requested| *requested == cluster);
+        let is_requested = options.cluster_id.as_ref().is_none_or(|requested| *requested == cluster);
         if is_requested && !packs.restore_points().await.map_err(|error| error.to_string())?.is_empty() {
             found.push((cluster, packs));
         }
@@ -221,7 +221,7 @@ async fn find_cluster(env: &Env, transfer: &Transfer<'_>, choices: &RestoreChoic
         let ids: Vec<_> = found.into_iter().map(|(cluster, _)| cluster).collect();
         return Err(format!("{bucket} contains several clusters: {}. Select one with --cluster-id", ids.join(", ")));
     }
-    let whose = choices.cluster_id.as_ref().map_or("any cluster".to_owned(), |id| format!("cluster {id}"));
+    let whose = options.cluster_id.as_ref().map_or("any cluster".to_owned(), |id| format!("cluster {id}"));
     let none = || {
         format!(
             "no restore point found in {bucket} for {whose}. Set ottla.tier.url to the URL that the original cluster \
@@ -236,11 +236,11 @@ fn joined(
     open: Option<OpenRestore>,
     next: i64,
     node: BrokerId,
-    choices: &RestoreChoices,
+    options: &ClusterRestoreOptions,
     now_ms: i64,
 ) -> Result<Option<OpenRestore>, String> {
-    let Some(open) = open.filter(|_| choices.generation != Some(next)) else {
-        return match choices.generation.filter(|requested| *requested != next) {
+    let Some(open) = open.filter(|_| options.generation != Some(next)) else {
+        return match options.generation.filter(|requested| *requested != next) {
             Some(requested) => Err(format!(
                 "--generation {requested}: no restore with this ID is in progress. To start a new restore, use \
                  --generation {next}"
@@ -249,20 +249,20 @@ fn joined(
         };
     };
     let generation = open.plan.owner.generation;
-    let has_brokers = choices.brokers.is_empty() || choices.brokers == open.plan.brokers;
-    let doubt = match choices.generation {
+    let has_brokers = options.brokers.is_empty() || options.brokers == open.plan.brokers;
+    let join_blocker = match options.generation {
         Some(requested) if requested != generation => Some(format!("--generation is {requested}")),
-        _ if !choices.skipped.is_subset(&open.plan.skipped) => {
+        _ if !options.skipped.is_subset(&open.plan.skipped) => {
             Some("--skip-topic names a topic that the restore in progress does not skip".to_owned())
         }
         Some(_) if has_brokers => None,
-        _ => open.doubt(node, &choices.brokers, now_ms),
+        _ => open.join_blocker(node, &options.brokers, now_ms),
     };
     // A dry run is also used on a running cluster, to find out what a total loss would cost.
-    if doubt.is_some() && choices.is_dry_run && choices.generation.is_none() {
+    if join_blocker.is_some() && options.is_dry_run && options.generation.is_none() {
         return Ok(None);
     }
-    doubt.map_or(Ok(Some(open)), |why| {
+    join_blocker.map_or(Ok(Some(open)), |why| {
         Err(format!(
             "the bucket has an unfinished restore (ID {generation}), but {why}. Nothing was changed. To continue that \
              restore on this node, use --generation {generation}. To start a new restore, use --generation {next} on \
@@ -273,7 +273,7 @@ fn joined(
 
 fn new_plan(
     transfer: &Transfer<'_>,
-    choices: &RestoreChoices,
+    options: &ClusterRestoreOptions,
     image: &ClusterImage,
     owner: TierOwner,
     begun_ms: i64,
@@ -282,8 +282,8 @@ fn new_plan(
     let config = transfer.config;
     let old = old_brokers(image);
     let may_be_whole = config.is_alone() && config.has_role("broker");
-    let brokers = match choices.brokers.is_empty() {
-        false => choices.brokers.clone(),
+    let brokers = match options.brokers.is_empty() {
+        false => options.brokers.clone(),
         true if !may_be_whole => old,
         true if old.len() <= 1 => BTreeSet::from([node]),
         true => {
@@ -301,10 +301,10 @@ fn new_plan(
          this node can read the controller's ID from the bucket",
     )?;
     let nodes = brokers.iter().copied().chain(controllers).collect();
-    if let Some(name) = choices.skipped.iter().find(|name| image.topics.by_name(name).is_none()) {
+    if let Some(name) = options.skipped.iter().find(|name| image.topics.by_name(name).is_none()) {
         return Err(format!("--skip-topic {name}: the restore point has no such topic"));
     }
-    Ok(RestorePlan { owner, begun_ms, brokers, nodes, voter, skipped: choices.skipped.clone() })
+    Ok(RestorePlan { owner, begun_ms, brokers, nodes, voter, skipped: options.skipped.clone() })
 }
 
 fn check_node(transfer: &Transfer<'_>, plan: &RestorePlan, image: &ClusterImage) -> Result<(), String> {

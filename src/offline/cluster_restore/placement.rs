@@ -9,25 +9,25 @@ use ottla_base::ids::BrokerId;
 use ottla_metadata::PartitionRegistration;
 
 /// Assigns replicas, one partition at a time.
-pub(super) struct ReplicaPlaces {
+pub(super) struct RestorePlacer {
     /// Maps old brokers to new ones. A restored broker maps to itself, and each other broker maps to a new one while
     /// new ones remain.
-    heirs: BTreeMap<BrokerId, BrokerId>,
+    replacements: BTreeMap<BrokerId, BrokerId>,
     /// The number of replicas assigned to each broker.
     loads: BTreeMap<BrokerId, usize>,
 }
 
-impl ReplicaPlaces {
-    pub(super) fn new(old: &BTreeSet<BrokerId>, new: &BTreeSet<BrokerId>) -> ReplicaPlaces {
+impl RestorePlacer {
+    pub(super) fn new(old: &BTreeSet<BrokerId>, new: &BTreeSet<BrokerId>) -> RestorePlacer {
         let stayed = old.intersection(new).map(|id| (*id, *id));
         let replaced = old.difference(new).copied().zip(new.difference(old).copied());
-        ReplicaPlaces { heirs: stayed.chain(replaced).collect(), loads: new.iter().map(|id| (*id, 0)).collect() }
+        RestorePlacer { replacements: stayed.chain(replaced).collect(), loads: new.iter().map(|id| (*id, 0)).collect() }
     }
 
     /// Assigns as many replicas as the partition had or was being reassigned to, limited by the number of brokers.
     pub(super) fn replicas(&mut self, before: &PartitionRegistration) -> Vec<BrokerId> {
         let wanted: Vec<_> = before.replicas.iter().filter(|id| !before.removing.contains(id)).collect();
-        let mut replicas: Vec<BrokerId> = wanted.iter().filter_map(|id| self.heirs.get(id)).copied().collect();
+        let mut replicas: Vec<BrokerId> = wanted.iter().filter_map(|id| self.replacements.get(id)).copied().collect();
         while replicas.len() < wanted.len().max(1) {
             let free = self.loads.iter().filter(|(id, _)| !replicas.contains(id));
             let Some((id, _)) = free.min_by_key(|(_, load)| **load) else { break };
@@ -47,7 +47,7 @@ mod tests {
     /// Places partitions of the brokers 1 to 3.
     fn check(new: &[i32], before: &[&[i32]], expected: &[&[i32]]) {
         let ids = |ids: &[i32]| Vec::from_iter(ids.iter().copied().map(BrokerId));
-        let mut places = ReplicaPlaces::new(&BTreeSet::from_iter(ids(&[1, 2, 3])), &BTreeSet::from_iter(ids(new)));
+        let mut places = RestorePlacer::new(&BTreeSet::from_iter(ids(&[1, 2, 3])), &BTreeSet::from_iter(ids(new)));
         for (before, expected) in before.iter().zip(expected) {
             let partition = PartitionRegistration { replicas: ids(before), ..PartitionRegistration::default() };
             assert_eq!(places.replicas(&partition), ids(expected));

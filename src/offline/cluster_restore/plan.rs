@@ -68,7 +68,12 @@ impl OpenRestore {
     }
 
     /// Returns the reason why `node` must not join automatically, if any. `brokers` is the list from its command line.
-    pub(super) fn doubt(&self, node: BrokerId, brokers: &BTreeSet<BrokerId>, now_ms: WallMillis) -> Option<String> {
+    pub(super) fn join_blocker(
+        &self,
+        node: BrokerId,
+        brokers: &BTreeSet<BrokerId>,
+        now_ms: WallMillis,
+    ) -> Option<String> {
         if !brokers.is_empty() && *brokers != self.plan.brokers {
             Some(format!("the restore in progress uses a different broker list ({})", id_list(&self.plan.brokers)))
         } else if !self.plan.nodes.contains(&node) {
@@ -172,7 +177,7 @@ mod tests {
             skipped: [].into(),
         };
         let open = OpenRestore { plan, point: Bytes::new(), done: ids(&[2]) };
-        let joins = |node, brokers: &[i32], now_ms| open.doubt(BrokerId(node), &ids(brokers), now_ms).is_none();
+        let joins = |node, brokers: &[i32], now_ms| open.join_blocker(BrokerId(node), &ids(brokers), now_ms).is_none();
         assert!(joins(1, &[], 0) && joins(3, &[2, 3], JOIN_MS_MAX));
         assert!(!joins(2, &[], 0) && !joins(4, &[], 0) && !joins(3, &[3], 0) && !joins(3, &[], JOIN_MS_MAX + 1));
     }

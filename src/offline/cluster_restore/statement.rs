@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::image::in_bucket;
 use super::plan::RestorePlan;
 use ottla_base::ids::{BrokerId, Offset, TopicIdPartition, WallMillis, internal_topics};
-use ottla_base::phrases::{byte_size, counted, printable, time_span};
+use ottla_base::phrases::{byte_size, counted, format_duration, printable};
 use ottla_base::timestamps::timestamp_text;
 use ottla_metadata::state_table::RecoveryPath;
 use ottla_metadata::tier::{RemoteKind, indexes_of};
@@ -15,7 +15,7 @@ use ottla_metadata::tier_retention::{RetentionLimit, TieredRetention};
 use ottla_metadata::{ClusterImage, Topic};
 
 /// The maximum number of partitions per topic whose offsets the text lists.
-const NAMED_MAX: usize = 12;
+const LISTED_PARTITIONS_MAX: usize = 12;
 
 const MISSING: &str = "\
 Missing:
@@ -33,7 +33,7 @@ After the restore:
 
 /// The outcome of a restore for the whole cluster.
 #[derive(Debug, Serialize)]
-pub struct RestoreStatement {
+pub struct RestoreSummary {
     cluster_id: String,
     generation: i64,
     restore_point_ms: WallMillis,
@@ -43,11 +43,11 @@ pub struct RestoreStatement {
     orders: usize,
     /// The default retention that tiered topics inherit. `None` if it comes from the new configuration files.
     default_retention_ms: Option<i64>,
-    topics: Vec<StatedTopic>,
+    topics: Vec<RestoredTopicSummary>,
 }
 
 #[derive(Debug, Serialize)]
-struct StatedTopic {
+struct RestoredTopicSummary {
     name: String,
     /// `tier`, `copy` or `nothing`.
     source: &'static str,
@@ -62,9 +62,9 @@ struct RestoredOffsets {
     end: Offset,
 }
 
-impl RestoreStatement {
-    pub(super) fn new(image: &ClusterImage, plan: &RestorePlan, restore_point_ms: WallMillis) -> RestoreStatement {
-        RestoreStatement {
+impl RestoreSummary {
+    pub(super) fn new(image: &ClusterImage, plan: &RestorePlan, restore_point_ms: WallMillis) -> RestoreSummary {
+        RestoreSummary {
             cluster_id: image.cluster_id.to_string(),
             generation: plan.owner.generation,
             restore_point_ms,
@@ -73,13 +73,13 @@ impl RestoreStatement {
             scram_credentials: image.scram_credentials.iter().count(),
             orders: image.orders.iter().count(),
             default_retention_ms: TieredRetention::of(image).get(RetentionLimit::Time),
-            topics: image.topics.iter().map(|topic| StatedTopic::of(image, topic)).collect(),
+            topics: image.topics.iter().map(|topic| RestoredTopicSummary::of(image, topic)).collect(),
         }
     }
 }
 
-impl StatedTopic {
-    fn of(image: &ClusterImage, topic: &Topic) -> StatedTopic {
+impl RestoredTopicSummary {
+    fn of(image: &ClusterImage, topic: &Topic) -> RestoredTopicSummary {
         let ids = (0..).zip(&topic.partitions).map(|(partition, _)| TopicIdPartition { topic: topic.id, partition });
         let indexed = ids.clone().filter_map(|id| indexes_of(&image.tier).span(id)).map(|span| span.max_timestamp);
         let found: Vec<_> = ids.map(|id| in_bucket(image, id)).collect();
@@ -90,7 +90,7 @@ impl StatedTopic {
             None => "nothing",
         };
         let offsets = found.iter().map(|it| it.map(|(_, log)| RestoredOffsets { start: log.start, end: log.end }));
-        StatedTopic {
+        RestoredTopicSummary {
             name: topic.name.to_string(),
             source,
             bytes: logs().map(|log| log.bytes).sum(),
@@ -100,7 +100,7 @@ impl StatedTopic {
     }
 }
 
-impl fmt::Display for StatedTopic {
+impl fmt::Display for RestoredTopicSummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let how = if self.source == "tier" { "served from tiered storage" } else { "copied from the bucket" };
         write!(f, "{}: {}, {how}", printable(&self.name), byte_size(self.bytes))?;
@@ -111,17 +111,17 @@ impl fmt::Display for StatedTopic {
             return Ok(());
         }
         write!(f, "\n    offsets by partition:")?;
-        self.partitions.iter().take(NAMED_MAX).try_for_each(|it| write!(f, " {}..{}", it.start, it.end))?;
-        match self.partitions.len().saturating_sub(NAMED_MAX) {
+        self.partitions.iter().take(LISTED_PARTITIONS_MAX).try_for_each(|it| write!(f, " {}..{}", it.start, it.end))?;
+        match self.partitions.len().saturating_sub(LISTED_PARTITIONS_MAX) {
             0 => Ok(()),
             more => write!(f, " and {more} more (see --json)"),
         }
     }
 }
 
-impl fmt::Display for RestoreStatement {
+impl fmt::Display for RestoreSummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let RestoreStatement { cluster_id, generation, topics, .. } = self;
+        let RestoreSummary { cluster_id, generation, topics, .. } = self;
         let brokers = self.brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         writeln!(f, "Restore of cluster {} to brokers {brokers} (restore ID {generation}).", printable(cluster_id))?;
         writeln!(f, "Restored as of {}:", timestamp_text(self.restore_point_ms))?;
@@ -137,7 +137,7 @@ impl fmt::Display for RestoreStatement {
             empty.iter().try_for_each(|topic| writeln!(f, "  {}", printable(&topic.name)))?;
         }
         if let Some(retention_ms) = self.default_retention_ms {
-            let span = if retention_ms < 0 { "unlimited".to_owned() } else { time_span(retention_ms) };
+            let span = if retention_ms < 0 { "unlimited".to_owned() } else { format_duration(retention_ms) };
             writeln!(f, "The default retention of tiered topics is {span}.")?;
         }
         RecoveryPath::RestoreCluster.losses().iter().try_for_each(|losses| writeln!(f, "{losses}"))?;

@@ -5,7 +5,7 @@
 
 use super::image::in_bucket;
 use super::journals::RestoredEnds;
-use super::loading::LogLoad;
+use super::loading::ReplicaLoader;
 use super::plan::RestorePlan;
 use crate::directory::key_settings;
 use crate::kafka::{TargetDirs, Transfer, at};
@@ -20,7 +20,7 @@ use ottla_storage::meta_store::RocksMetaStore;
 use ottla_tier_format::Packs;
 
 /// The inputs for writing a node's directories.
-pub(super) struct NodeWriting<'a> {
+pub(super) struct RestoredNodeWriter<'a> {
     pub env: &'a Env,
     pub transfer: &'a Transfer<'a>,
     pub packs: &'a Packs,
@@ -28,7 +28,7 @@ pub(super) struct NodeWriting<'a> {
     pub image: &'a ClusterImage,
 }
 
-impl NodeWriting<'_> {
+impl RestoredNodeWriter<'_> {
     /// The total size of the copies that this node loads.
     pub(super) fn bytes(&self) -> u64 {
         let found = self.replicas().filter_map(|(_, id, _)| in_bucket(self.image, id));
@@ -55,7 +55,7 @@ impl NodeWriting<'_> {
     }
 
     async fn load(&self, directories: &[DataDir], ring: Option<&KeyRing>) -> Result<(), String> {
-        let NodeWriting { transfer, packs, plan, image, .. } = *self;
+        let RestoredNodeWriter { transfer, packs, plan, image, .. } = *self;
         let of = |name: &str| image.settings.of(ResourceKind::Broker, name);
         let config = transfer.config.with_dynamic(&of(""), &of(&transfer.node().to_string()));
         let settings = |topic: &Topic| image.settings.of(ResourceKind::Topic, &topic.name);
@@ -78,7 +78,7 @@ impl NodeWriting<'_> {
             let (target, load) =
                 directories.iter().zip(&mut loads).min_by_key(|it| *it.1).ok_or("log.dirs is empty")?;
             let segment_ms = config.topic(&settings(topic)).segment_ms;
-            let log = LogLoad { packs, image, ends, progress, target, topic, id, epoch, now_ms, segment_ms };
+            let log = ReplicaLoader { packs, image, ends, progress, target, topic, id, epoch, now_ms, segment_ms };
             let bytes = log.run().await.map_err(|why| format!("{}-{}: {why}", topic.name, id.partition))?;
             *load += bytes.max(1 << 20);
         }

@@ -6,14 +6,14 @@ use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
 use ottla_records::{BatchBuilder, HEADER_BYTES, NO_TIMESTAMP, Timestamps, attributes, checksum, layout, stamp};
 
 /// The bytes of a log entry that its length field excludes: the offset, and the length itself.
-pub(super) const ENTRY_HEAD_BYTES: usize = 12;
+pub(super) const LOG_OVERHEAD_BYTES: usize = 12;
 
 /// Builds the empty batch that compaction leaves at `offset` after removing all its records.
 pub(super) fn empty_batch(offset: Offset, epoch: LeaderEpoch) -> Bytes {
     let mut builder = BatchBuilder::new(NO_TIMESTAMP);
     builder.push(NO_TIMESTAMP, None, None, &[]);
     let mut batch = builder.build()[..HEADER_BYTES].to_vec();
-    put(&mut batch, layout::BATCH_LENGTH, &((HEADER_BYTES - ENTRY_HEAD_BYTES) as i32).to_be_bytes());
+    put(&mut batch, layout::BATCH_LENGTH, &((HEADER_BYTES - LOG_OVERHEAD_BYTES) as i32).to_be_bytes());
     put(&mut batch, layout::RECORDS_COUNT, &0_i32.to_be_bytes());
     stamp(sealed(batch), offset, epoch, Timestamps::Keep)
 }

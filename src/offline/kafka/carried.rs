@@ -19,14 +19,14 @@ pub(super) const KRAFT_VERSION: &str = "kraft.version";
 pub(super) type Placement = BTreeMap<TopicIdPartition, (KafkaUuid, LeaderEpoch)>;
 
 /// The target node, which takes over the whole cluster.
-pub(super) struct Heir<'a> {
+pub(super) struct TargetNode<'a> {
     pub node: BrokerId,
     pub placement: &'a Placement,
     /// Whether the target (Ottla or Kafka) supports a setting, given its kind, key and value.
     pub knows: &'a dyn Fn(ResourceKind, &str, &str) -> bool,
 }
 
-impl Heir<'_> {
+impl TargetNode<'_> {
     /// Returns the records of an image in which this node is the leader and only replica of every partition. Anything
     /// that is dropped is reported in `notes`.
     pub(super) fn records(&self, source: &ClusterImage, notes: &mut Vec<String>) -> Vec<MetadataRecord> {
@@ -40,7 +40,7 @@ impl Heir<'_> {
                     true
                 }
                 MetadataRecord::Config { kind, name, key, value } => {
-                    let is_carried = self.takes_setting(*kind, name, key, value.as_deref().unwrap_or_default());
+                    let is_carried = self.accepts_setting(*kind, name, key, value.as_deref().unwrap_or_default());
                     if !is_carried && !is_internal(*kind, name) {
                         let name = if name.is_empty() { "<default>" } else { name.as_str() };
                         left.entry(format!("{key} of {}", holder(*kind))).or_default().push(name.to_owned());
@@ -86,7 +86,7 @@ impl Heir<'_> {
         }
     }
 
-    fn takes_setting(&self, kind: ResourceKind, name: &str, key: &str, value: &str) -> bool {
+    fn accepts_setting(&self, kind: ResourceKind, name: &str, key: &str, value: &str) -> bool {
         let is_of_another = kind == ResourceKind::Broker && !name.is_empty() && name != self.node.to_string();
         let names_places = key == CORDONED_DIRS || key.ends_with(".replication.throttled.replicas");
         !is_of_another && !names_places && (self.knows)(kind, key, value)

@@ -13,7 +13,7 @@ use ottla_base::ids::{Offset, PartitionIndex, TopicName, WallMillis};
 use ottla_base::phrases::counted;
 use ottla_config::TopicSettings;
 use ottla_coordinator::GroupRecord;
-use ottla_records::{RecordChoice, batches, visit_records};
+use ottla_records::{BatchRecordSelection, batches, visit_records};
 use ottla_storage::log::PartitionLog;
 use ottla_storage::retention::{RetentionSettings, forecast};
 
@@ -45,7 +45,7 @@ impl ImportedCommits {
     /// Replays batches. Commits of aborted transactions count too, which only makes a warning less exact.
     pub(super) fn replay(&mut self, log: &Bytes) {
         for (_, batch) in batches(log.clone()).map_while(Result::ok).filter(|(header, _)| !header.is_control()) {
-            let _ = visit_records(&batch, &RecordChoice::since(0), |record| {
+            let _ = visit_records(&batch, &BatchRecordSelection::since(0), |record| {
                 let decoded = GroupRecord::decode(record.key.as_deref().unwrap_or_default(), record.value.as_deref());
                 if let Ok(Some(GroupRecord::Offset(key, value))) = decoded {
                     let key = (key.topic, key.group, key.partition);

@@ -5,12 +5,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use super::carried::{Heir, Placement, replication_factor};
-use super::log_dir::LOG_STARTS;
+use super::carried::{Placement, TargetNode, replication_factor};
+use super::log_dir::LOG_START_CHECKPOINT;
 use super::metadata_snapshot::{KraftVoter, write_snapshot};
 use super::replicas::{FoundLogs, MetadataCopy, ReplicaLog, check_found, electable, newest_metadata, take_best};
 use super::segment_writer::{SegmentWriter, write_checkpoint};
-use super::target::{TargetDirs, UnfinishedMark};
+use super::target::{TargetDirs, UnfinishedMarker};
 use super::transfer::{Transfer, TransferProgress, TransferReport, at, listed};
 use crate::directory;
 use ottla_base::env::Env;
@@ -19,7 +19,7 @@ use ottla_encryption::{KeyRing, KeySettings};
 use ottla_metadata::{ClusterImage, MirroredTopic, ResourceKind};
 use ottla_records::{BatchHeader, Erasures};
 use ottla_storage::dirs::{Identity, LockedDir};
-use ottla_storage::engine::{Frozen, Row};
+use ottla_storage::engine::{ReadOnlyEngine, Row};
 use ottla_storage::envelope;
 use ottla_storage::epochs::Epochs;
 use ottla_storage::findings::Severity;
@@ -32,7 +32,7 @@ const OWN_PREFIXES: [&str; 4] = ["ottla.", "mirror.", "confluent.", "redpanda."]
 /// A locked data directory.
 struct SourceDir {
     identity: Identity,
-    frozen: Frozen,
+    frozen: ReadOnlyEngine,
     metadata: Option<MetadataCopy>,
     ring: Option<KeyRing>,
     lock: LockedDir,
@@ -55,7 +55,7 @@ pub fn export(env: &Env, transfer: &Transfer<'_>) -> Result<TransferReport, Stri
 pub fn export_with_keys(env: &Env, transfer: &Transfer<'_>, keys: &KeySettings) -> Result<TransferReport, String> {
     check_settings(transfer)?;
     let mut dirs = open_sources(&transfer.sources, keys)?;
-    UnfinishedMark::Export.check(transfer)?;
+    UnfinishedMarker::Export.check(transfer)?;
     let mut notes = Vec::new();
     if dirs.iter().any(|dir| dir.ring.is_some()) {
         notes.push("Kafka has no encryption at rest: the export contains all records and secrets in plaintext".into());
@@ -63,11 +63,11 @@ pub fn export_with_keys(env: &Env, transfer: &Transfer<'_>, keys: &KeySettings) 
     let copies: Vec<_> = dirs.iter_mut().filter_map(|dir| dir.metadata.take()).collect();
     let source = &newest_metadata(&copies, &mut notes)
         .ok_or("none of the directories contains the cluster metadata. Also specify a controller's directory")?;
-    refuse_mirroring(source)?;
+    reject_mirroring(source)?;
     let logs = best_logs(&dirs, source, &mut notes)?;
-    refuse_tiered(source, &logs)?;
+    reject_tiered(source, &logs)?;
     let bytes = logs.values().map(|log| log.state.bytes).sum();
-    let targets = TargetDirs::take(env, transfer, UnfinishedMark::Export, &source.cluster_id.to_string(), bytes)?;
+    let targets = TargetDirs::take(env, transfer, UnfinishedMarker::Export, &source.cluster_id.to_string(), bytes)?;
     let LockedDir { path, identity, .. } = &targets.directories[0];
     let directory_id = identity.as_ref().map(|identity| identity.directory_id).unwrap_or_default();
     write_logs(transfer, source, &logs, path)?;
@@ -78,7 +78,8 @@ pub fn export_with_keys(env: &Env, transfer: &Transfer<'_>, keys: &KeySettings) 
         let is_tiered = key == "remote.storage.enable" && value.trim().eq_ignore_ascii_case("true");
         !is_tiered && !is_foreign && !OWN_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
     };
-    let records = Heir { node: transfer.node(), placement: &placement, knows: &knows }.records(source, &mut notes);
+    let records =
+        TargetNode { node: transfer.node(), placement: &placement, knows: &knows }.records(source, &mut notes);
     if source.acls.memberships().any(|membership| source.acls.is_marked(&membership)) {
         notes.push("Kafka has no roles: create separate ACLs for each role member".into());
     }
@@ -116,7 +117,7 @@ fn check_settings(transfer: &Transfer<'_>) -> Result<(), String> {
 }
 
 /// Kafka would open a mirrored topic to producers, and has no coordinator for the transactions that are open in it.
-pub(super) fn refuse_mirroring(source: &ClusterImage) -> Result<(), String> {
+pub(super) fn reject_mirroring(source: &ClusterImage) -> Result<(), String> {
     let topics = source.topics.iter();
     let closed = topics.filter(|topic| MirroredTopic::of(source, topic).is_some_and(|note| note.is_closed()));
     let names: Vec<&str> = closed.map(|topic| &*topic.name).collect();
@@ -131,7 +132,7 @@ pub(super) fn refuse_mirroring(source: &ClusterImage) -> Result<(), String> {
 }
 
 /// An export reads only the directories, and Kafka cannot read the tier.
-fn refuse_tiered(source: &ClusterImage, logs: &BTreeMap<TopicIdPartition, SourceLog<'_>>) -> Result<(), String> {
+fn reject_tiered(source: &ClusterImage, logs: &BTreeMap<TopicIdPartition, SourceLog<'_>>) -> Result<(), String> {
     let lacks_records = |(id, log): &(&TopicIdPartition, &SourceLog<'_>)| {
         source.tier.tiered(**id).is_some_and(|tiered| tiered.start < tiered.end.min(log.state.log_start))
     };
@@ -210,7 +211,7 @@ fn write_logs(
             ends.push(format!("{} {} {log_end}", topic.name, id.partition));
         }
     }
-    write_checkpoint(&path.join(LOG_STARTS), &starts).map_err(at(path))?;
+    write_checkpoint(&path.join(LOG_START_CHECKPOINT), &starts).map_err(at(path))?;
     write_checkpoint(&path.join("replication-offset-checkpoint"), &ends).map_err(at(path))
 }
 
@@ -223,7 +224,7 @@ impl SourceDir {
             return Err("not an Ottla data directory (it has no records/ subdirectory)".into());
         }
         let stored = directory::metadata(&lock.path, ring.as_ref(), &mut findings)?;
-        let frozen = Frozen::open(&records, false, &mut findings).map_err(|failure| failure.0)?;
+        let frozen = ReadOnlyEngine::open(&records, false, &mut findings).map_err(|failure| failure.0)?;
         if let Some(damage) = findings.iter().find(|finding| finding.severity == Severity::Damage) {
             return Err(format!("corrupt data (run ottla verify): {damage}"));
         }

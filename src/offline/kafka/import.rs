@@ -6,15 +6,15 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use super::carried::{Heir, KRAFT_VERSION, Placement, replication_factor};
+use super::carried::{KRAFT_VERSION, Placement, TargetNode, replication_factor};
 use super::expiry::ExpiringRecords;
-use super::import_log::{ImportedLog, LogImport, NotCopied};
+use super::import_log::{ImportedLog, LogImport, LogImportError};
 use super::log_dir::{KafkaDir, KafkaLog, METADATA_LOG};
 use super::metadata_log::read_metadata;
 use super::replicas::{FoundLogs, ReplicaLog, check_found, electable, newest_metadata, take_best};
-use super::target::{TargetDirs, UnfinishedMark};
+use super::target::{TargetDirs, UnfinishedMarker};
 use super::transfer::{Transfer, TransferReport, at};
-use super::zookeeper_files::{read_znodes, zookeeper_folder};
+use super::zookeeper_files::{read_znodes, zookeeper_directory};
 use super::zookeeper_metadata::metadata_in;
 use crate::directory::key_settings;
 use crate::features::METADATA_VERSION;
@@ -49,7 +49,7 @@ struct Import<'a> {
 pub async fn import(env: &Env, transfer: &Transfer<'_>) -> Result<TransferReport, String> {
     transfer.check_roles()?;
     let (dirs, zookeeper) = open_sources(&transfer.sources)?;
-    UnfinishedMark::Import.check(transfer)?;
+    UnfinishedMarker::Import.check(transfer)?;
     let mut notes = Vec::new();
     let source = &match dirs.iter().find(|dir| dir.has_zookeeper) {
         Some(dir) => zookeeper_metadata(env, dir, &zookeeper, &mut notes)?,
@@ -60,7 +60,7 @@ pub async fn import(env: &Env, transfer: &Transfer<'_>) -> Result<TransferReport
     let bytes = logs.values().filter_map(|logs| logs.iter().map(|log| log.bytes).min()).sum();
     let keys = key_settings(transfer.config);
     keys.root_source.as_deref().map(RootKeys::load).transpose().map_err(|why| why.to_string())?;
-    let targets = TargetDirs::take(env, transfer, UnfinishedMark::Import, &source.cluster_id.to_string(), bytes)?;
+    let targets = TargetDirs::take(env, transfer, UnfinishedMarker::Import, &source.cluster_id.to_string(), bytes)?;
     let ring = keys.take_ring(&transfer.targets(), &targets.directories[0].path).map_err(|why| why.to_string())?;
     let (directories, placement, expiring) = Default::default();
     let mut import =
@@ -79,7 +79,7 @@ fn open_sources(paths: &[PathBuf]) -> Result<(Vec<KafkaDir>, Vec<PathBuf>), Stri
     let mut zookeeper = Vec::new();
     let mut seen = BTreeSet::new();
     for path in paths.iter().filter(|path| seen.insert(path.canonicalize().unwrap_or(path.to_path_buf()))) {
-        if let Some(folder) = zookeeper_folder(path) {
+        if let Some(folder) = zookeeper_directory(path) {
             zookeeper.push(folder);
             continue;
         }
@@ -255,8 +255,8 @@ impl Import<'_> {
             let progress = self.transfer.progress;
             let now_ms = self.env.wall_ms();
             match (LogImport { source, target, progress, now_ms, settings }).run(id).await {
-                Err(NotCopied::Target(why)) => return Err(at(&target.path)(why)),
-                Err(NotCopied::Source(why)) => damage.push(why),
+                Err(LogImportError::Target(why)) => return Err(at(&target.path)(why)),
+                Err(LogImportError::Source(why)) => damage.push(why),
                 Ok(log @ ImportedLog { torn_bytes, .. }) => {
                     let folder = source.folder.display();
                     self.notes.extend(
@@ -295,7 +295,7 @@ impl Import<'_> {
             ResourceKind::ClientMetrics | ResourceKind::Group => true,
         };
         let mut records =
-            Heir { node, placement: &self.placement, knows: &knows }.records(self.source, &mut self.notes);
+            TargetNode { node, placement: &self.placement, knows: &knows }.records(self.source, &mut self.notes);
         for record in &mut records {
             if let MetadataRecord::Partition { registration, .. } = record {
                 fence(registration, self.source.features.has_elr());

@@ -20,13 +20,13 @@ use ottla_config::TopicSettings;
 use ottla_records::{layout, old_formats};
 use ottla_storage::dirs::DataDir;
 use ottla_storage::engine::StorageFailure;
-use ottla_storage::log::{FollowerBatches, FollowerRefused, PartitionLog};
+use ottla_storage::log::{FollowerAppendError, FollowerBatches, PartitionLog};
 
 /// How many expired producers may accumulate before they are removed.
 const EXPIRED_PRODUCERS_MAX: usize = 10_000;
 
 /// Why a log was not copied.
-pub(super) enum NotCopied {
+pub(super) enum LogImportError {
     /// The source is at fault, so another replica may work.
     Source(String),
     Target(String),
@@ -57,30 +57,30 @@ pub(super) struct ImportedLog {
     snapshot_offset: Offset,
 }
 
-impl From<String> for NotCopied {
-    fn from(why: String) -> NotCopied {
-        NotCopied::Source(why)
+impl From<String> for LogImportError {
+    fn from(why: String) -> LogImportError {
+        LogImportError::Source(why)
     }
 }
 
-impl From<StorageFailure> for NotCopied {
-    fn from(failure: StorageFailure) -> NotCopied {
-        NotCopied::Target(failure.0)
+impl From<StorageFailure> for LogImportError {
+    fn from(failure: StorageFailure) -> LogImportError {
+        LogImportError::Target(failure.0)
     }
 }
 
 impl LogImport<'_> {
     /// Creates the log of partition `id`. If the source is at fault, the partial log is removed.
-    pub(super) async fn run(&self, id: TopicIdPartition) -> Result<ImportedLog, NotCopied> {
+    pub(super) async fn run(&self, id: TopicIdPartition) -> Result<ImportedLog, LogImportError> {
         let mut log = self.target.create_log(id, |_| {})?;
         let copied = self.copy(&mut log).await;
-        if let Err(NotCopied::Source(_)) = copied {
+        if let Err(LogImportError::Source(_)) = copied {
             log.destroy()?;
         }
         copied
     }
 
-    async fn copy(&self, log: &mut PartitionLog) -> Result<ImportedLog, NotCopied> {
+    async fn copy(&self, log: &mut PartitionLog) -> Result<ImportedLog, LogImportError> {
         let source = self.source;
         let segments = segments_in(&source.folder)?;
         let start = source.start(&segments);
@@ -116,8 +116,8 @@ impl LogImport<'_> {
             imported.producers.extend(snapshot.iter().map(|producer| producer.id));
         }
         log.keep_only_producers(|id| imported.producers.contains(&id))?;
-        if let Some(cleaned_to) = source.cleaned_to().or(imported.has_gaps.then_some(0)) {
-            log.finish_pass(cleaned_to.min(log.log_end()), |_| {})?;
+        if let Some(cleaner_offset) = source.cleaner_offset().or(imported.has_gaps.then_some(0)) {
+            log.finish_pass(cleaner_offset.min(log.log_end()), |_| {})?;
         }
         self.target.engine().wait_for_capacity().await;
         Ok(ImportedLog {
@@ -128,7 +128,7 @@ impl LogImport<'_> {
         })
     }
 
-    fn append(&self, log: &mut PartitionLog, entries: Bytes, imported: &mut ImportedLog) -> Result<(), NotCopied> {
+    fn append(&self, log: &mut PartitionLog, entries: Bytes, imported: &mut ImportedLog) -> Result<(), LogImportError> {
         let folder = &self.source.folder;
         let batches = old_formats::upgrade(entries, imported.epoch).map_err(at(folder))?;
         let batches = imported.note(batches, log).map_err(at(folder))?;
@@ -142,10 +142,12 @@ impl LogImport<'_> {
             log.append_follower(batches, (Offset::MAX, self.now_ms, self.settings.segment_ms), |_| {})
         });
         let end = appended.map_err(|refused| match refused {
-            FollowerRefused::Unsound(why) => NotCopied::Source(at(folder)(why)),
-            FollowerRefused::Overlap { base, .. } => NotCopied::Source(at(folder)(format!("duplicate offset {base}"))),
-            FollowerRefused::Storage(_) => {
-                NotCopied::Target(self.target.engine().failure().map_or("the disk is full".into(), |it| it.0))
+            FollowerAppendError::Unsound(why) => LogImportError::Source(at(folder)(why)),
+            FollowerAppendError::Overlap { base, .. } => {
+                LogImportError::Source(at(folder)(format!("duplicate offset {base}")))
+            }
+            FollowerAppendError::Storage(_) => {
+                LogImportError::Target(self.target.engine().failure().map_or("the disk is full".into(), |it| it.0))
             }
         })?;
         log.note_high_watermark(end);

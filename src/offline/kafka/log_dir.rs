@@ -21,7 +21,7 @@ use ottla_storage::producers::SnapshotProducer;
 
 pub(super) const METADATA_LOG: &str = "__cluster_metadata-0";
 pub(super) const PARTITION_METADATA: &str = "partition.metadata";
-pub(super) const LOG_STARTS: &str = "log-start-offset-checkpoint";
+pub(super) const LOG_START_CHECKPOINT: &str = "log-start-offset-checkpoint";
 pub(super) const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
 pub(super) const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 /// The marker is a directory, because Kafka fails to start if it finds one that is not named like a partition.
@@ -45,7 +45,7 @@ pub(super) struct KafkaDir {
     pub is_clean: bool,
     log_starts: Checkpoint,
     recovery_points: Checkpoint,
-    cleaned_to: Checkpoint,
+    cleaner_offset: Checkpoint,
     modified: SystemTime,
     _lock: Option<File>,
 }
@@ -89,9 +89,9 @@ impl KafkaDir {
             has_zookeeper,
             id: value("directory.id").and_then(KafkaUuid::parse),
             is_clean: path.join(CLEAN_SHUTDOWN).exists(),
-            log_starts: checkpoint(&path.join(LOG_STARTS))?,
+            log_starts: checkpoint(&path.join(LOG_START_CHECKPOINT))?,
             recovery_points: checkpoint(&path.join(RECOVERY_POINTS))?,
-            cleaned_to: checkpoint(&path.join("cleaner-offset-checkpoint"))?,
+            cleaner_offset: checkpoint(&path.join("cleaner-offset-checkpoint"))?,
         })
     }
 
@@ -143,8 +143,8 @@ impl KafkaLog<'_> {
     }
 
     /// The offset at which compaction would resume, or `None` if it has never run.
-    pub(super) fn cleaned_to(&self) -> Option<Offset> {
-        self.offset_in(&self.dir.cleaned_to)
+    pub(super) fn cleaner_offset(&self) -> Option<Offset> {
+        self.offset_in(&self.dir.cleaner_offset)
     }
 
     /// Nothing below this offset can be torn.

@@ -30,6 +30,6 @@ mod zookeeper_metadata;
 
 pub use export::{export, export_with_keys};
 pub use import::import;
-pub(crate) use target::{TargetDirs, UnfinishedMark};
+pub(crate) use target::{TargetDirs, UnfinishedMarker};
 pub(crate) use transfer::at;
 pub use transfer::{Transfer, TransferProgress, TransferReport};

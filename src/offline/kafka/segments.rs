@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
-use super::batches::ENTRY_HEAD_BYTES;
+use super::batches::LOG_OVERHEAD_BYTES;
 use super::transfer::at;
 use ottla_base::ids::{LeaderEpoch, Offset};
 use ottla_records::{BatchHeader, MAGIC, layout, old_formats};
@@ -102,7 +102,7 @@ impl<'a> SegmentReader<'a> {
                 continue;
             }
             let mut window = self.window(segment).map_err(at(&segment.path))?;
-            let sound_bytes = self.pass_sound_entries(&window);
+            let sound_bytes = self.skip_valid_entries(&window);
             if sound_bytes > 0 {
                 self.position += sound_bytes as u64;
                 window.truncate(sound_bytes);
@@ -143,7 +143,7 @@ impl<'a> SegmentReader<'a> {
     }
 
     /// Advances the end offset past the valid entries at the start of `window`, and returns their size in bytes.
-    fn pass_sound_entries(&mut self, window: &[u8]) -> usize {
+    fn skip_valid_entries(&mut self, window: &[u8]) -> usize {
         let mut rest = window;
         while let Some((entry, after)) = entry_bytes(rest).and_then(|bytes| rest.split_at_checked(bytes)) {
             let Some((first, end, epoch)) = offsets_of(entry) else { break };
@@ -161,7 +161,7 @@ impl<'a> SegmentReader<'a> {
 /// The declared size of the entry at the start of `bytes`.
 fn entry_bytes(bytes: &[u8]) -> Option<usize> {
     let length = i32::from_be_bytes(*bytes.get(layout::BATCH_LENGTH..)?.first_chunk()?);
-    Some(ENTRY_HEAD_BYTES + usize::try_from(length).ok()?)
+    Some(LOG_OVERHEAD_BYTES + usize::try_from(length).ok()?)
 }
 
 /// The first offset that an entry shows, the offset after it, and its leader epoch.

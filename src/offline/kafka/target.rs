@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use super::log_dir::UNFINISHED_EXPORT;
 use super::transfer::{Transfer, at};
-use crate::directory::{HARMLESS, remove};
+use crate::directory::{IGNORED_ENTRIES, remove};
 use ottla_base::env::Env;
 use ottla_base::memory::MemoryShares;
 use ottla_base::system::volume_space;
@@ -25,7 +25,7 @@ const WRITE_QUEUE_BYTES: usize = 32 << 20;
 
 /// A marker which shows that a run has not finished.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum UnfinishedMark {
+pub(crate) enum UnfinishedMarker {
     /// A file that lists the IDs of all the run's directories, because their markers cannot be removed atomically.
     Import,
     Export,
@@ -34,14 +34,14 @@ pub(crate) enum UnfinishedMark {
 /// Locked and marked directories. Each has an identity, which is not written yet.
 pub(crate) struct TargetDirs {
     pub directories: Vec<LockedDir>,
-    mark: UnfinishedMark,
+    mark: UnfinishedMarker,
 }
 
-impl UnfinishedMark {
+impl UnfinishedMarker {
     fn name(self) -> &'static str {
         match self {
-            UnfinishedMark::Import => UNFINISHED_IMPORT,
-            UnfinishedMark::Export => UNFINISHED_EXPORT,
+            UnfinishedMarker::Import => UNFINISHED_IMPORT,
+            UnfinishedMarker::Export => UNFINISHED_EXPORT,
         }
     }
 
@@ -72,8 +72,8 @@ impl UnfinishedMark {
     fn write(self, path: &Path, ids: &str) -> io::Result<()> {
         let mark = path.join(self.name());
         match self {
-            UnfinishedMark::Import => fs::write(&mark, ids)?,
-            UnfinishedMark::Export => fs::create_dir_all(&mark)?,
+            UnfinishedMarker::Import => fs::write(&mark, ids)?,
+            UnfinishedMarker::Export => fs::create_dir_all(&mark)?,
         }
         File::open(mark)?.sync_all()?;
         File::open(path)?.sync_all()
@@ -85,7 +85,7 @@ impl TargetDirs {
     pub(crate) fn take(
         env: &Env,
         transfer: &Transfer<'_>,
-        mark: UnfinishedMark,
+        mark: UnfinishedMarker,
         cluster_id: &str,
         bytes: u64,
     ) -> Result<TargetDirs, String> {
@@ -167,13 +167,13 @@ fn id_line(identity: &Identity) -> String {
 }
 
 /// Lists a directory's entries, other than its marker and the harmless ones.
-fn contents(path: &Path, mark: UnfinishedMark) -> io::Result<Vec<PathBuf>> {
+fn contents(path: &Path, mark: UnfinishedMarker) -> io::Result<Vec<PathBuf>> {
     let entries = match fs::read_dir(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries?,
     };
     let mut paths = entries.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
-    paths.retain(|path| !path.ends_with(mark.name()) && !HARMLESS.iter().any(|name| path.ends_with(name)));
+    paths.retain(|path| !path.ends_with(mark.name()) && !IGNORED_ENTRIES.iter().any(|name| path.ends_with(name)));
     Ok(paths)
 }
 

@@ -9,8 +9,10 @@ use std::path::{Path, PathBuf};
 use bytes::{BufMut, Bytes};
 use tempfile::TempDir;
 
-use super::export::refuse_mirroring;
-use super::log_dir::{CLEAN_SHUTDOWN, KafkaDir, LOG_STARTS, METADATA_LOG, RECOVERY_POINTS, UNFINISHED_EXPORT};
+use super::export::reject_mirroring;
+use super::log_dir::{
+    CLEAN_SHUTDOWN, KafkaDir, LOG_START_CHECKPOINT, METADATA_LOG, RECOVERY_POINTS, UNFINISHED_EXPORT,
+};
 use super::metadata_log::read_metadata;
 use super::metadata_records::{
     ConfigRecord, EmptyRecord, FeatureLevelRecord, IdRecord, KraftRecord, PartitionChangeRecord, PartitionRecord,
@@ -335,7 +337,7 @@ fn starts_gaps_ends_and_epochs_survive_both_ways() {
     cluster.segment(1, 0, &[batch(0..2, 0), kept[0].clone()]);
     cluster.segment(1, far, &kept[1..2]);
     cluster.segment(1, far + 7, &[]);
-    cluster.checkpoint(1, LOG_STARTS, 3);
+    cluster.checkpoint(1, LOG_START_CHECKPOINT, 3);
     cluster.check(&[1], &kept);
     let imported = cluster.import(&[1]).unwrap().image;
     let exported = cluster.export().unwrap().image;
@@ -423,8 +425,8 @@ fn a_topic_that_a_mirror_still_copies_is_not_exported() {
         let value = Some(format!(r#"{{"id":{id}}}"#));
         image.replay(&[MetadataRecord::Config { kind: ResourceKind::Broker, name, key: "value".into(), value }])
     };
-    assert!(refuse_mirroring(&with_note_of(ORDERS.0)).unwrap_err().contains("still replicating orders"));
-    assert_eq!(refuse_mirroring(&with_note_of(7)), Ok(()));
+    assert!(reject_mirroring(&with_note_of(ORDERS.0)).unwrap_err().contains("still replicating orders"));
+    assert_eq!(reject_mirroring(&with_note_of(7)), Ok(()));
 }
 
 #[test]

@@ -14,7 +14,7 @@ use super::transfer::at;
 /// The subdirectory of `dataDir` and `dataLogDir` that holds the files.
 const FOLDER: &str = "version-2";
 /// The size of the file header after the magic number: a version and the database ID.
-const FILE_HEAD_BYTES: usize = 12;
+const FILE_HEADER_BYTES: usize = 12;
 const SESSION_BYTES: usize = 12;
 /// The size of what follows a znode's data in a snapshot: its ACL number and a `StatPersisted`.
 const STAT_BYTES: usize = 68;
@@ -32,7 +32,7 @@ pub(super) type Znodes = BTreeMap<String, Vec<u8>>;
 struct Jute<'a>(&'a [u8]);
 
 /// Returns the directory with ZooKeeper's files, if `path` is that directory or contains it.
-pub(super) fn zookeeper_folder(path: &Path) -> Option<PathBuf> {
+pub(super) fn zookeeper_directory(path: &Path) -> Option<PathBuf> {
     let folder = if path.ends_with(FOLDER) { path.to_owned() } else { path.join(FOLDER) };
     // In a Kafka log directory, this would be a partition of a topic named `version`.
     (folder.is_dir() && !path.join("meta.properties").exists()).then_some(folder)
@@ -58,7 +58,7 @@ pub(super) fn read_znodes(folders: &[PathBuf], notes: &mut Vec<String>) -> Resul
     }
     for (_, path) in &logs[logs.partition_point(|(first, _)| *first <= last + 1).saturating_sub(1)..] {
         let file = fs::read(path).map_err(at(path))?;
-        let mut rest = Jute(file.strip_prefix(b"ZKLG").and_then(|it| it.get(FILE_HEAD_BYTES..)).unwrap_or(&file));
+        let mut rest = Jute(file.strip_prefix(b"ZKLG").and_then(|it| it.get(FILE_HEADER_BYTES..)).unwrap_or(&file));
         while let Some(entry) = rest.log_entry() {
             last = replay(&mut znodes, last, entry).map_err(at(path))?;
         }
@@ -98,7 +98,7 @@ fn files(folders: &[PathBuf], prefix: &str) -> Result<Vec<(i64, PathBuf)>, Strin
 
 /// Parses a snapshot. Returns `None` if it is incomplete or damaged; ZooKeeper skips such snapshots too.
 fn snapshot(file: &[u8]) -> Option<Znodes> {
-    let mut rest = Jute(file.strip_prefix(b"ZKSN")?.get(FILE_HEAD_BYTES..)?);
+    let mut rest = Jute(file.strip_prefix(b"ZKSN")?.get(FILE_HEADER_BYTES..)?);
     for _session in 0..rest.i32()? {
         rest.take(SESSION_BYTES)?;
     }
@@ -120,7 +120,7 @@ fn snapshot(file: &[u8]) -> Option<Znodes> {
 
 /// Applies a log entry unless its transaction ID is `last` or earlier. Returns the new last transaction ID.
 fn replay(znodes: &mut Znodes, last: i64, mut entry: Jute<'_>) -> Result<i64, String> {
-    let (zxid, kind) = entry.transaction_head().ok_or("malformed transaction")?;
+    let (zxid, kind) = entry.transaction_header().ok_or("malformed transaction")?;
     if zxid <= last {
         return Ok(last);
     }
@@ -173,7 +173,7 @@ impl<'a> Jute<'a> {
     }
 
     /// Reads a `TxnHeader`, and returns the id and the type of its transaction.
-    fn transaction_head(&mut self) -> Option<(i64, i32)> {
+    fn transaction_header(&mut self) -> Option<(i64, i32)> {
         let _session = self.i64()?;
         let _request = self.i32()?;
         let zxid = self.i64()?;

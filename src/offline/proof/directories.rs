@@ -23,7 +23,7 @@ use ottla_base::ids::{Offset, TopicId, TopicIdPartition};
 use ottla_encryption::{KeyError, KeyRing, KeySettings};
 use ottla_records::BatchHeader;
 use ottla_storage::dirs::Identity;
-use ottla_storage::engine::Frozen;
+use ottla_storage::engine::ReadOnlyEngine;
 use ottla_storage::envelope;
 use ottla_storage::findings::Severity;
 use ottla_storage::keys::{self, Family, LogNumber, RowKind};
@@ -31,12 +31,12 @@ use ottla_storage::state::LogState;
 
 /// How many partitions are tried when decrypting a batch of another topic with the same name, whose partition count is
 /// not recorded.
-const NAMESAKE_PARTITIONS_MAX: usize = 10_000;
+const SAME_NAME_PARTITIONS_MAX: usize = 10_000;
 const NAME_REMEDY: &str =
     "To resolve topic names, also specify a controller's data directory, or a controller backup taken at the same time";
 
 /// The base offset and the CRC of a stored batch.
-type BatchMark = (Offset, u32);
+type BatchFingerprint = (Offset, u32);
 
 /// The search of one data directory.
 struct DirectorySearch<'a> {
@@ -44,13 +44,13 @@ struct DirectorySearch<'a> {
     names: &'a TopicNames<'a>,
     path: &'a Path,
     ring: Option<&'a KeyRing>,
-    frozen: Frozen,
+    frozen: ReadOnlyEngine,
     logs: BTreeMap<LogNumber, TopicIdPartition>,
 }
 
 /// Searches the data directories of stopped nodes, or backups, and reports progress in `read_bytes`. The error explains
 /// why the search is not possible.
-pub fn prove_directories(
+pub fn verify_directories(
     claim: &ErasureClaim,
     paths: &[PathBuf],
     keys: &KeySettings,
@@ -97,7 +97,7 @@ impl<'a> DirectorySearch<'a> {
         let mut findings = Vec::new();
         let mut logs = BTreeMap::new();
         let mut is_sound = true;
-        let frozen = Frozen::open(&path.join("records"), false, &mut findings).map_err(|failure| failure.0)?;
+        let frozen = ReadOnlyEngine::open(&path.join("records"), false, &mut findings).map_err(|failure| failure.0)?;
         let scanned = frozen.scan(Family::State, keys::kind_range(RowKind::Log), &mut |row| {
             let log = keys::log_of(row.key).zip(LogState::decode(row.value).map(|state| state.id));
             is_sound = log.is_some();
@@ -115,7 +115,11 @@ impl<'a> DirectorySearch<'a> {
 
     /// Returns the batches found in the topic's logs. Adds to `unnamed` the topics without a known name that contain
     /// erased keys.
-    fn search_logs(&self, proof: &mut Proof, unnamed: &mut BTreeSet<TopicId>) -> Result<BTreeSet<BatchMark>, String> {
+    fn search_logs(
+        &self,
+        proof: &mut Proof,
+        unnamed: &mut BTreeSet<TopicId>,
+    ) -> Result<BTreeSet<BatchFingerprint>, String> {
         let mut live = BTreeSet::new();
         let has_topic = self.logs.values().any(|id| id.topic == self.claim.topic);
         for (&number, &id) in &self.logs {
@@ -149,13 +153,13 @@ impl<'a> DirectorySearch<'a> {
         &self,
         number: LogNumber,
         id: TopicIdPartition,
-        live: &mut BTreeSet<BatchMark>,
+        live: &mut BTreeSet<BatchFingerprint>,
         proof: &mut Proof,
     ) -> Result<u64, String> {
         let relation = self.names.relation(id.topic);
         let mut records = 0;
         self.visit_log(number, 0..Offset::MAX, &mut |header, stored| {
-            live.insert(mark_of(header));
+            live.insert(fingerprint_of(header));
             match envelope::open(self.ring, id, stored) {
                 Ok(batch) => {
                     proof.opened += 1;
@@ -174,12 +178,12 @@ impl<'a> DirectorySearch<'a> {
     /// Searches the bytes that are not among the `live` batches.
     fn search_files(
         &self,
-        live: &BTreeSet<BatchMark>,
+        live: &BTreeSet<BatchFingerprint>,
         read_bytes: &AtomicU64,
         proof: &mut Proof,
     ) -> Result<(), String> {
         let passed = |bytes| _ = read_bytes.fetch_add(bytes, Ordering::Relaxed);
-        let end = if self.has_namesakes() { Offset::MAX } else { self.claim.widest.end() };
+        let end = if self.has_same_name_topics() { Offset::MAX } else { self.claim.all_partitions.end() };
         let mut files = files_below(&self.path.join("records")).map_err(|error| error.to_string())?;
         // A broker that was killed during a backup has links to older files until its next startup.
         let staged = self.path.join(ottla_storage::backups::STAGING).join("records");
@@ -189,8 +193,8 @@ impl<'a> DirectorySearch<'a> {
         for file in files {
             let mut suspects = Vec::new();
             let mut visit = |header: &BatchHeader, stored: Bytes| {
-                if !live.contains(&mark_of(header)) {
-                    suspects.extend(Some((mark_of(header), self.count_loose(stored))).filter(|it| it.1 > 0));
+                if !live.contains(&fingerprint_of(header)) {
+                    suspects.extend(Some((fingerprint_of(header), self.count_orphaned(stored))).filter(|it| it.1 > 0));
                 }
             };
             visit_batches(&file, end, &passed, &mut visit).map_err(at(&file))?;
@@ -208,15 +212,15 @@ impl<'a> DirectorySearch<'a> {
 
     /// Counts the erased records in a batch whose partition is unknown. An encrypted batch can be decrypted only for
     /// its own partition.
-    fn count_loose(&self, stored: Bytes) -> u64 {
+    fn count_orphaned(&self, stored: Bytes) -> u64 {
         let DirectorySearch { claim, names, ring, .. } = *self;
         let Some(key) = envelope::key_id(&stored) else {
-            let is_unbounded = self.has_namesakes() && claim.is_older(&stored);
-            return count(if is_unbounded { &claim.unbounded } else { &claim.widest }, &stored).unwrap_or(0);
+            let is_unbounded = self.has_same_name_topics() && claim.predates_job(&stored);
+            return count(if is_unbounded { &claim.unbounded } else { &claim.all_partitions }, &stored).unwrap_or(0);
         };
         let key_of = |topic| ring.and_then(|ring| ring.writing_key(topic, ring.generation_of(key)?));
-        let namesakes = names.namesakes().map(|topic| (topic, NAMESAKE_PARTITIONS_MAX));
-        let mut topics = std::iter::once((claim.topic, claim.erasures.len())).chain(namesakes);
+        let same_name_ids = names.same_name_ids().map(|topic| (topic, SAME_NAME_PARTITIONS_MAX));
+        let mut topics = std::iter::once((claim.topic, claim.erasures.len())).chain(same_name_ids);
         let owner = topics.find(|(topic, _)| key_of(*topic).is_some_and(|it| it.id() == key));
         let Some((topic, partitions)) = owner else { return 0 };
         let mut ids = (0..).take(partitions).map(|partition| TopicIdPartition { topic, partition });
@@ -224,15 +228,15 @@ impl<'a> DirectorySearch<'a> {
         opened.and_then(|(id, batch)| claim.count_in(names.relation(topic), id, &batch).ok()).unwrap_or(0)
     }
 
-    fn has_namesakes(&self) -> bool {
-        self.names.namesakes().next().is_some()
+    fn has_same_name_topics(&self) -> bool {
+        self.names.same_name_ids().next().is_some()
     }
 
-    fn is_in_a_log(&self, mark: BatchMark) -> Result<bool, String> {
+    fn is_in_a_log(&self, mark: BatchFingerprint) -> Result<bool, String> {
         let mut is_found = false;
         for number in self.logs.keys() {
             self.visit_log(*number, mark.0..mark.0 + 1, &mut |header, _| {
-                is_found |= mark_of(header) == mark;
+                is_found |= fingerprint_of(header) == mark;
                 Ok(())
             })?;
         }
@@ -262,7 +266,7 @@ impl<'a> DirectorySearch<'a> {
     }
 }
 
-fn mark_of(header: &BatchHeader) -> BatchMark {
+fn fingerprint_of(header: &BatchHeader) -> BatchFingerprint {
     (header.base_offset, header.crc)
 }
 

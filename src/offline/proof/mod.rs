@@ -13,8 +13,8 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-pub use directories::prove_directories;
-use ottla_admin::jobs::{JobDetails, JobEnd, from_hex};
+pub use directories::verify_directories;
+use ottla_admin::jobs::{JobDetails, JobEndOffset, from_hex};
 use ottla_base::ids::{KafkaUuid, LeaderEpoch, Offset, TopicId, TopicIdPartition, WallMillis};
 use ottla_base::phrases::{counted, printable};
 use ottla_records::{BatchHeader, Erasure, Erasures, RemovedRecords};
@@ -30,7 +30,7 @@ pub struct ErasureClaim {
     /// By partition.
     erasures: Vec<Erasures>,
     /// The union of all partitions' erasures, for data whose partition is unknown.
-    widest: Erasures,
+    all_partitions: Erasures,
     /// The erased keys at any offset, for other topics with the same name.
     unbounded: Erasures,
     destroyed_keys: Vec<u64>,
@@ -68,8 +68,11 @@ impl ErasureClaim {
             let is_whole = hashes.len() == job.keys && job.ends.iter().zip(0..).all(|(it, at)| it.partition == at);
             let end = job.ends.iter().map(|it| it.end).max()?;
             let epoch = job.ends.iter().map(|it| it.epoch).max()?;
-            let widest = Erasure { order: job.id, salt: from_hex(&job.salt)?, hashes: hashes.into(), end, epoch };
-            let up_to = |&JobEnd { end, epoch, .. }| Erasures::from_iter([Erasure { end, epoch, ..widest.clone() }]);
+            let all_partitions =
+                Erasure { order: job.id, salt: from_hex(&job.salt)?, hashes: hashes.into(), end, epoch };
+            let up_to = |&JobEndOffset { end, epoch, .. }| {
+                Erasures::from_iter([Erasure { end, epoch, ..all_partitions.clone() }])
+            };
             let work = job.nodes.iter().map(|(_, work)| work).chain(&job.tier);
             Some(ErasureClaim {
                 cluster_id: cluster_id.to_owned(),
@@ -77,11 +80,11 @@ impl ErasureClaim {
                 topic_name: job.topic.clone(),
                 given_ms: job.given_ms,
                 erasures: job.ends.iter().map(up_to).collect(),
-                widest: Erasures::from_iter([widest.clone()]),
+                all_partitions: Erasures::from_iter([all_partitions.clone()]),
                 unbounded: Erasures::from_iter([Erasure {
                     end: Offset::MAX,
                     epoch: LeaderEpoch::MAX,
-                    ..widest.clone()
+                    ..all_partitions.clone()
                 }]),
                 destroyed_keys: work.flat_map(|work| work.keys_destroyed.iter().copied()).collect(),
             })
@@ -107,13 +110,13 @@ impl ErasureClaim {
         match relation {
             TopicRelation::Same => self.erasures_of(id).map_or(Ok(0), |erasures| count(erasures, batch)),
             TopicRelation::Earlier | TopicRelation::Unnamed => count(&self.unbounded, batch),
-            TopicRelation::Later if self.is_older(batch) => count(&self.unbounded, batch),
+            TopicRelation::Later if self.predates_job(batch) => count(&self.unbounded, batch),
             TopicRelation::Later | TopicRelation::Unrelated => Ok(0),
         }
     }
 
     /// True if a batch begins before the job did. A restore keeps timestamps.
-    fn is_older(&self, batch: &Bytes) -> bool {
+    fn predates_job(&self, batch: &Bytes) -> bool {
         BatchHeader::parse(batch).map_or(true, |it| it.base_timestamp.min(it.max_timestamp) <= self.given_ms)
     }
 

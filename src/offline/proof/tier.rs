@@ -19,7 +19,7 @@ use ottla_metadata::tier::Run;
 use ottla_tier_format::{Packs, TierError};
 use ottla_tier_store::Bucket;
 
-const TABLES_AT_ONCE: usize = 32;
+const CONCURRENT_TABLES: usize = 32;
 const NAME_REMEDY: &str = "If the topic is new, verify again after the next restore point is written. If the topic was \
     deleted, verify again after its objects are removed from the bucket";
 
@@ -64,7 +64,7 @@ pub async fn prove_tier(
     let mut search = PackProof { claim, packs: &packs, names, proof, unnamed: BTreeSet::new() };
     total_bytes.fetch_add(objects.iter().map(|(.., bytes)| bytes).sum(), Ordering::Relaxed);
     objects.sort_unstable();
-    for some in objects.chunks(TABLES_AT_ONCE) {
+    for some in objects.chunks(CONCURRENT_TABLES) {
         let tables = join_all(some.iter().map(|(pack, bytes)| packs.table(*pack, *bytes))).await;
         for (&(pack, bytes), table) in some.iter().zip(tables) {
             let name = format!("{:032x}", { pack.0 });

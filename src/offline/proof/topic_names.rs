@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use ottla_base::ids::TopicId;
-use ottla_metadata::{ClusterImage, deleted_names, earlier_ids};
+use ottla_metadata::{ClusterImage, deleted_names, previous_ids};
 
 /// The name that version 0.1 snapshots give to every deleted topic.
 const LOST_NAME: &str = "deleted";
@@ -40,7 +40,7 @@ impl<'a> TopicNames<'a> {
     /// Adds the live and the deleted topics of an image.
     pub(super) fn learn(&mut self, image: &ClusterImage) {
         let topics = &image.topics;
-        let earlier = earlier_ids(topics, self.name, self.id);
+        let earlier = previous_ids(topics, self.name, self.id);
         let deleted = deleted_names(topics).filter(|(_, name)| *name != LOST_NAME);
         for (id, name) in deleted.chain(topics.iter().map(|topic| (topic.id, &*topic.name))) {
             let relation = if name != self.name {
@@ -59,7 +59,7 @@ impl<'a> TopicNames<'a> {
     }
 
     /// The other ids that are known to have had the name.
-    pub(super) fn namesakes(&self) -> impl Iterator<Item = TopicId> {
+    pub(super) fn same_name_ids(&self) -> impl Iterator<Item = TopicId> {
         let is_namesake = |relation| matches!(relation, TopicRelation::Earlier | TopicRelation::Later);
         self.relations.iter().filter(move |(_, relation)| is_namesake(**relation)).map(|(id, _)| *id)
     }

@@ -159,6 +159,6 @@ impl LoggedBatches {
         let read = move || IoClass::Consumer.run(|| partition.read_blocking(&request));
         // Replication never queues behind consumers.
         let read = async { if is_follower { env.blocking(read).await } else { delayable_blocking(env, read).await } };
-        unless_abandoned(env, read, || self.partition.has_left_disk()).await?
+        unless_abandoned(env, read, || self.partition.is_suspended_by_disk()).await?
     }
 }

@@ -76,7 +76,7 @@ fn read_past_gap(
             // The next fetch starts after the gap, and will get the error or wait for the tier.
             _ => {
                 let aborted = read.aborted.map(|_| Vec::new());
-                return Ok(Read { batches: vec![gaps::spanning(ask.from, &last)], aborted, ..read });
+                return Ok(Read { batches: vec![gaps::gap_batch(ask.from, &last)], aborted, ..read });
             }
         }
         reads += 1;

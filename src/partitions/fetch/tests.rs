@@ -109,7 +109,7 @@ async fn an_idle_partition_takes_the_time_of_a_follower_from_its_session() {
     assert_eq!(sessions[0].take(), [7]);
     leader.shrink_isr();
     assert_eq!(leader.isr_proposal().unwrap().isr, [(BrokerId(1), 10), (BrokerId(2), 20)]);
-    cluster.agree(1);
+    cluster.accept_proposal(1);
     let outside = fetch(&cluster, of_follower(3), &[1]);
     assert_eq!(outside.idle(&outside.run().await), [false], "it is visited until it has joined");
 }

@@ -148,7 +148,7 @@ fn forgotten(ids: &[TopicIdPartition]) -> Vec<ForgottenTopic> {
 }
 
 /// Splits a response into partitions. Partitions that it omits are unchanged. An error applies to the whole session.
-pub(super) fn fetched(response: FetchResponse) -> Result<Vec<(TopicIdPartition, LeaderResponse)>, ErrorCode> {
+pub(super) fn split_response(response: FetchResponse) -> Result<Vec<(TopicIdPartition, LeaderResponse)>, ErrorCode> {
     let code = ErrorCode::from_code(response.error_code);
     if code.is_error() {
         return Err(code);

@@ -30,15 +30,15 @@ struct Pause {
 
 /// The paused partitions.
 #[derive(Default, Debug)]
-pub(super) struct Pauses(BTreeMap<TopicIdPartition, Pause>);
+pub(super) struct PartitionBackoffs(BTreeMap<TopicIdPartition, Pause>);
 
-impl Pauses {
+impl PartitionBackoffs {
     /// Ends the pauses of partitions that are no longer assigned or are in another epoch.
     pub(super) fn keep<T>(&mut self, partitions: &BTreeMap<TopicIdPartition, (T, LeaderEpoch)>) {
         self.0.retain(|id, pause| partitions.get(id).is_some_and(|(_, epoch)| *epoch == pause.epoch));
     }
 
-    pub(super) fn is_pausing(&self, id: TopicIdPartition, now: Instant) -> bool {
+    pub(super) fn is_paused(&self, id: TopicIdPartition, now: Instant) -> bool {
         self.0.get(&id).is_some_and(|pause| pause.until.is_none_or(|until| until > now))
     }
 
@@ -48,7 +48,7 @@ impl Pauses {
     }
 
     /// The partitions whose pauses have ended since the last call.
-    pub(super) fn take_ended(&mut self, now: Instant) -> Vec<TopicIdPartition> {
+    pub(super) fn take_expired(&mut self, now: Instant) -> Vec<TopicIdPartition> {
         let mut ended = Vec::new();
         self.0.retain(|id, pause| {
             if !pause.has_ended && pause.until.is_some_and(|until| until <= now) {
@@ -68,12 +68,12 @@ impl Pauses {
     }
 
     /// Begins a short pause because the partition is not ready, though nothing failed.
-    pub(super) fn briefly(&mut self, id: TopicIdPartition, epoch: LeaderEpoch, now: Instant) {
+    pub(super) fn pause_briefly(&mut self, id: TopicIdPartition, epoch: LeaderEpoch, now: Instant) {
         let failures = self.0.get(&id).map_or(0, |pause| pause.failures);
         self.0.insert(id, Pause { epoch, failures, until: Some(now + PAUSE_MIN), has_ended: false });
     }
 
-    pub(super) fn until_next_epoch(&mut self, id: TopicIdPartition, epoch: LeaderEpoch) {
+    pub(super) fn pause_until_next_epoch(&mut self, id: TopicIdPartition, epoch: LeaderEpoch) {
         self.0.insert(id, Pause { epoch, failures: 1, until: None, has_ended: false });
     }
 
@@ -98,16 +98,16 @@ mod tests {
         let id = TopicIdPartition { topic: KafkaUuid(1), partition: 0 };
         let now = Env::real().now();
         let most = Duration::from_millis(100);
-        let mut pauses = Pauses::default();
+        let mut pauses = PartitionBackoffs::default();
         assert!(pauses.fail(id, 3, now, most));
         assert!(!pauses.fail(id, 3, now, most));
-        assert!(pauses.is_pausing(id, now + 2 * PAUSE_MIN - Duration::from_millis(1)));
-        assert!(!pauses.is_pausing(id, now + 2 * PAUSE_MIN));
+        assert!(pauses.is_paused(id, now + 2 * PAUSE_MIN - Duration::from_millis(1)));
+        assert!(!pauses.is_paused(id, now + 2 * PAUSE_MIN));
         assert_eq!((length(3, most), length(99, most)), (4 * PAUSE_MIN, most));
-        pauses.until_next_epoch(id, 3);
+        pauses.pause_until_next_epoch(id, 3);
         assert_eq!(pauses.next(), None);
-        assert!(pauses.is_pausing(id, now + Duration::from_secs(1000)));
+        assert!(pauses.is_paused(id, now + Duration::from_secs(1000)));
         pauses.keep(&BTreeMap::from([(id, ((), 4))]));
-        assert!(!pauses.is_pausing(id, now));
+        assert!(!pauses.is_paused(id, now));
     }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use super::pauses::Pauses;
+use super::pauses::PartitionBackoffs;
 use super::session::FetchSessionHandler;
 use super::writes::{FollowerWrites, WriteKind};
 use crate::changes::{ChangeWatch, ChangedPartitions};
@@ -41,7 +41,7 @@ pub(super) struct FetchPositions {
     full: BTreeSet<KafkaUuid>,
     /// Partitions that are fetched only while the quota is not exceeded.
     throttled: BTreeSet<TopicIdPartition>,
-    pub pauses: Pauses,
+    pub pauses: PartitionBackoffs,
     pub session: FetchSessionHandler,
 }
 
@@ -55,7 +55,7 @@ impl FetchPositions {
             held: BTreeSet::new(),
             full: BTreeSet::new(),
             throttled: BTreeSet::new(),
-            pauses: Pauses::default(),
+            pauses: PartitionBackoffs::default(),
             session: FetchSessionHandler::default(),
         }
     }
@@ -88,7 +88,7 @@ impl FetchPositions {
     pub(super) fn update(&mut self, writes: &FollowerWrites, is_quota_exceeded: bool, now: Instant) -> usize {
         let mut stale = std::mem::take(&mut self.stale);
         stale.extend(self.changes.take().into_iter().map(|index| self.followed[index as usize].partition.id()));
-        stale.extend(self.pauses.take_ended(now));
+        stale.extend(self.pauses.take_expired(now));
         if is_quota_exceeded {
             stale.append(&mut self.throttled);
         }
@@ -118,7 +118,7 @@ impl FetchPositions {
         let write = writes.of(id);
         let index = self.followed.binary_search_by_key(&id, |followed| followed.partition.id()).ok()?;
         let FollowedPartition { partition, epoch, watch } = &mut self.followed[index];
-        if self.pauses.is_pausing(id, now) {
+        if self.pauses.is_paused(id, now) {
             return None;
         }
         if !watch.as_ref().is_some_and(|watch| watch.is_waiting()) {
@@ -133,7 +133,7 @@ impl FetchPositions {
         }
         // The partition's role is changing, or it is syncing records that this fetcher did not append.
         if at.is_none() || (is_ahead && write.is_none()) || partition.must_wait_for_quota() {
-            self.pauses.briefly(id, *epoch, now);
+            self.pauses.pause_briefly(id, *epoch, now);
             return None;
         }
         if partition.is_throttled_and_behind() {
@@ -163,7 +163,7 @@ mod tests {
     }
 
     impl Follower {
-        /// After the first response, of a leader that `knows_durable_ends` or not.
+        /// After the first response, of a leader that `supports_durable_ends` or not.
         async fn new(knows_durable_ends: bool) -> Follower {
             let mut cluster = TestCluster::new(1);
             cluster.elect(1, &[1, 2], &[1]);
@@ -266,7 +266,7 @@ mod tests {
                 follower.writes.ended(|| now + sync_time).await;
             }
             follower.receive(100).await;
-            assert_eq!(follower.writes.awaited_until(true).is_some(), waits);
+            assert_eq!(follower.writes.wait_deadline(true).is_some(), waits);
         }
     }
 }

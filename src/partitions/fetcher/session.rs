@@ -23,7 +23,7 @@ pub(super) struct FetchSessionHandler {
     changed: BTreeSet<TopicIdPartition>,
     /// The leader has confirmed that it supports durable end offsets. Another process at its address would not know the
     /// session.
-    knows_durable_ends: bool,
+    supports_durable_ends: bool,
 }
 
 /// The session-related part of a request.
@@ -68,7 +68,7 @@ impl FetchSessionHandler {
 
     /// True if the next request may fetch beyond a durable end.
     pub(super) fn may_fetch_ahead(&self) -> bool {
-        self.knows_durable_ends
+        self.supports_durable_ends
     }
 
     /// The session's part of the next request.
@@ -85,7 +85,7 @@ impl FetchSessionHandler {
     }
 
     /// Applies the leader's response.
-    pub(super) fn apply_response(&mut self, error: ErrorCode, id: i32, knows_durable_ends: bool) {
+    pub(super) fn apply_response(&mut self, error: ErrorCode, id: i32, supports_durable_ends: bool) {
         self.changed.clear();
         let continues = !error.is_error() && id != 0 && (self.epoch == FIRST_EPOCH || id == self.id);
         if !continues {
@@ -95,13 +95,13 @@ impl FetchSessionHandler {
         }
         self.id = id;
         self.epoch = self.epoch.checked_add(1).unwrap_or(1);
-        self.knows_durable_ends |= knows_durable_ends;
+        self.supports_durable_ends |= supports_durable_ends;
     }
 
     /// Makes the next request close the session and start a new one.
     pub(super) fn end(&mut self) {
         self.epoch = FIRST_EPOCH;
-        self.knows_durable_ends = false;
+        self.supports_durable_ends = false;
     }
 }
 

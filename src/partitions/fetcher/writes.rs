@@ -157,7 +157,7 @@ impl FollowerWrites {
 
     /// The deadline until which the next request waits for writes; `None` if it does not wait. A directory that is late
     /// is not waited for again until it has caught up.
-    pub(super) fn awaited_until(&self, may_fetch_ahead: bool) -> Option<Instant> {
+    pub(super) fn wait_deadline(&self, may_fetch_ahead: bool) -> Option<Instant> {
         let timeout = if may_fetch_ahead { FAST_SYNC_TIMEOUT } else { SYNC_TIMEOUT };
         let awaited = self.directories.values().filter(|pending| !may_fetch_ahead || pending.sync_time < SLOW_SYNC);
         awaited.filter_map(|pending| Some(*pending.begun.first_key_value()?.1 + timeout)).max()

@@ -17,18 +17,18 @@ use crate::waiters::OffsetWait;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
 use ottla_base::sabotage;
-use ottla_base::verified::Verified;
+use ottla_base::verified::TxnVerificationState;
 use ottla_config::{CompressionType, SubjectStrategy};
 use ottla_records::compression::DECODED_BYTES_MAX;
 use ottla_records::restored::RestoredBatch;
-use ottla_records::{BatchHeader, Checked, Codec, ProduceRefused};
+use ottla_records::{BatchHeader, Checked, Codec, ProduceRejected};
 use ottla_storage::append_origin::AppendOrigin;
 use ottla_storage::engine::StorageFailure;
 use ottla_storage::log::{Appended, Incoming, PartitionLog};
 use ottla_storage::producers::TransactionMarker;
 
 /// The largest batch that an async worker recompresses itself.
-const COMPRESSED_AT_ONCE_BYTES: usize = 64 * 1024;
+const INLINE_COMPRESS_BYTES_MAX: usize = 64 * 1024;
 
 /// The error message of the only policy that rejects a batch.
 const MIRRORED: &str =
@@ -68,28 +68,28 @@ impl Acks {
 
 /// Why an append was rejected. No offset was assigned.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct AppendRefused {
+pub struct AppendRejected {
     pub code: ErrorCode,
     pub message: String,
     /// The invalid records: the index of each in the batch, and what is wrong with it (KIP-467).
     pub records: Vec<(i32, Option<String>)>,
 }
 
-impl From<ErrorCode> for AppendRefused {
-    fn from(code: ErrorCode) -> AppendRefused {
+impl From<ErrorCode> for AppendRejected {
+    fn from(code: ErrorCode) -> AppendRejected {
         let message = if code == ErrorCode::PolicyViolation { MIRRORED } else { "" };
-        AppendRefused { code, message: message.to_owned(), records: Vec::new() }
+        AppendRejected { code, message: message.to_owned(), records: Vec::new() }
     }
 }
 
-impl From<ProduceRefused> for AppendRefused {
-    fn from(refused: ProduceRefused) -> AppendRefused {
-        AppendRefused { code: refused.code, message: refused.message, records: refused.records }
+impl From<ProduceRejected> for AppendRejected {
+    fn from(refused: ProduceRejected) -> AppendRejected {
+        AppendRejected { code: refused.code, message: refused.message, records: refused.records }
     }
 }
 
 /// A producer's batch in the log, for which the producer expects a response.
-pub struct Produced {
+pub struct ProducedBatch {
     partition: Arc<Partition>,
     appended: Appended,
     wait: AckWait,
@@ -123,13 +123,13 @@ impl AckWait {
     fn acknowledge(&self, partition: &Partition) -> Result<Offset, ErrorCode> {
         let core = partition.core.lock();
         if self.acks == Acks::All {
-            partition.check_committed_on_minimum(&core)?;
+            partition.check_committed_on_min_isr(&core)?;
         }
         Ok(core.log.as_ref().map_or(-1, |_| core.log_start()))
     }
 }
 
-impl Produced {
+impl ProducedBatch {
     /// Waits until the response can be sent to the producer. The caller sets the timeout, once for all batches of a
     /// request.
     pub fn wait(&mut self) -> impl Future<Output = ()> {
@@ -156,8 +156,8 @@ struct ValidBatch {
 impl Partition {
     /// Appends one batch: either rejects it before an offset is assigned, or assigns offsets and queues the write.
     /// [`Partition::committed`] resolves when the in-sync replicas have it.
-    pub fn append(self: &Arc<Self>, batch: Bytes, origin: Origin, acks: Acks) -> Result<Appended, AppendRefused> {
-        self.append_verified(batch, origin, acks, Verified::Unchecked)
+    pub fn append(self: &Arc<Self>, batch: Bytes, origin: Origin, acks: Acks) -> Result<Appended, AppendRejected> {
+        self.append_verified(batch, origin, acks, TxnVerificationState::Unchecked)
     }
 
     /// Like [`Partition::append`]. A batch that begins a transaction on this partition must be verified by its
@@ -167,18 +167,18 @@ impl Partition {
         mut batch: Bytes,
         origin: Origin,
         acks: Acks,
-        verified: Verified,
-    ) -> Result<Appended, AppendRefused> {
+        verified: TxnVerificationState,
+    ) -> Result<Appended, AppendRejected> {
         self.append_validated(self.validate(&mut batch, origin, usize::MAX), origin, acks, verified)
     }
 
     fn append_validated(
         self: &Arc<Self>,
-        validated: Result<ValidBatch, AppendRefused>,
+        validated: Result<ValidBatch, AppendRejected>,
         origin: Origin,
         acks: Acks,
-        verified: Verified,
-    ) -> Result<Appended, AppendRefused> {
+        verified: TxnVerificationState,
+    ) -> Result<Appended, AppendRejected> {
         match validated {
             Ok(batch) => self.write(batch, origin, acks, verified),
             // As in Kafka, only a broker that could append the batch rejects it as invalid.
@@ -194,10 +194,10 @@ impl Partition {
         self: Arc<Self>,
         mut batch: Bytes,
         acks: Acks,
-        verified: Verified,
-    ) -> Result<Produced, AppendRefused> {
+        verified: TxnVerificationState,
+    ) -> Result<ProducedBatch, AppendRejected> {
         self.meters.produce_requests.fetch_add(1, Ordering::Relaxed);
-        let appended = if let Some(validated) = self.validate_at_once(&mut batch) {
+        let appended = if let Some(validated) = self.validate_inline(&mut batch) {
             self.append_validated(validated, Origin::Client, acks, verified)
         } else {
             let partition = self.clone();
@@ -214,7 +214,7 @@ impl Partition {
         })?;
         // The wait begins here, in the order of the appends, so that it cannot miss the commit.
         let wait = self.begin_ack_wait(appended.epoch, appended.end_offset, acks);
-        Ok(Produced { partition: self, appended, wait })
+        Ok(ProducedBatch { partition: self, appended, wait })
     }
 
     /// The topic's strategies for validating keys and values against the schema registry; `None` if neither is
@@ -224,7 +224,7 @@ impl Partition {
     }
 
     /// Rejects a producer's batch if an append would reject it for its format or size. Appends nothing.
-    pub async fn check_format(self: &Arc<Self>, batch: &Bytes) -> Result<(), ProduceRefused> {
+    pub async fn check_format(self: &Arc<Self>, batch: &Bytes) -> Result<(), ProduceRejected> {
         let partition = self.clone();
         let batch = batch.clone();
         let is_quick = BatchHeader::parse(&batch).is_ok_and(|header| header.codec() == Ok(Codec::None));
@@ -239,33 +239,33 @@ impl Partition {
 
     /// Appends batches from a backup. Each must begin where the log ends, or it fails with `OffsetOutOfRange`. The
     /// producer gets the response for the last batch.
-    pub async fn append_restored(self: Arc<Self>, batches: Bytes, acks: Acks) -> Result<Produced, AppendRefused> {
+    pub async fn append_restored(self: Arc<Self>, batches: Bytes, acks: Acks) -> Result<ProducedBatch, AppendRejected> {
         let partition = self.clone();
         let append = move || {
             let now_ms = partition.env.wall_ms();
             let settings = partition.settings();
             let rules = produce_rules((partition.topic(), partition.index()), &settings, now_ms);
             let mut last = Err(ErrorCode::InvalidRecord.into());
-            for restored in RestoredBatch::check(batches, rules.max_decoded_bytes).map_err(ProduceRefused::from)? {
+            for restored in RestoredBatch::check(batches, rules.max_decoded_bytes).map_err(ProduceRejected::from)? {
                 let checked = Checked::as_is(restored.header);
                 let restored_at = Some(restored.header.base_offset);
                 let chunk_ms_max = chunk_span(&settings);
                 let valid = ValidBatch { batch: restored.bytes, checked, now_ms, chunk_ms_max, restored_at };
-                last = Ok(partition.write(valid, Origin::Client, acks, Verified::Unchecked)?);
+                last = Ok(partition.write(valid, Origin::Client, acks, TxnVerificationState::Unchecked)?);
             }
             last
         };
-        let appended: Result<Appended, AppendRefused> = self.env.blocking(append).await;
+        let appended: Result<Appended, AppendRejected> = self.env.blocking(append).await;
         let appended = appended?;
         let wait = self.begin_ack_wait(appended.epoch, appended.end_offset, acks);
-        Ok(Produced { partition: self, appended, wait })
+        Ok(ProducedBatch { partition: self, appended, wait })
     }
 
     /// Validates a producer's batch, unless that would take too long for an async worker, in which case `batch` is left
     /// unchanged.
-    fn validate_at_once(&self, batch: &mut Bytes) -> Option<Result<ValidBatch, AppendRefused>> {
+    fn validate_inline(&self, batch: &mut Bytes) -> Option<Result<ValidBatch, AppendRejected>> {
         let keeps_codec = || self.settings.load().compression_type == CompressionType::Producer;
-        if batch.len() > COMPRESSED_AT_ONCE_BYTES && !keeps_codec() {
+        if batch.len() > INLINE_COMPRESS_BYTES_MAX && !keeps_codec() {
             return None;
         }
         match self.validate(batch, Origin::Client, DECODED_BYTES_MAX) {
@@ -282,7 +282,7 @@ impl Partition {
         batch: &mut Bytes,
         origin: Origin,
         decoded_bytes_max: usize,
-    ) -> Result<ValidBatch, AppendRefused> {
+    ) -> Result<ValidBatch, AppendRejected> {
         let now_ms = self.env.wall_ms();
         let settings = self.settings.load();
         let (batch, checked) = match origin {
@@ -290,7 +290,7 @@ impl Partition {
                 let mut rules = produce_rules((self.topic(), self.index()), &settings, now_ms);
                 rules.max_decoded_bytes = rules.max_decoded_bytes.min(decoded_bytes_max);
                 let checked = ottla_records::check_produced(batch, &rules)?;
-                ottla_records::conform(mem::take(batch), checked, &rules)?
+                ottla_records::normalize_batch(mem::take(batch), checked, &rules)?
             }
             Origin::Coordinator(_) => {
                 let header = BatchHeader::parse(batch).map_err(|_| ErrorCode::CorruptMessage)?;
@@ -306,8 +306,8 @@ impl Partition {
         valid: ValidBatch,
         origin: Origin,
         acks: Acks,
-        verified: Verified,
-    ) -> Result<Appended, AppendRefused> {
+        verified: TxnVerificationState,
+    ) -> Result<Appended, AppendRejected> {
         let ValidBatch { batch, checked, now_ms, chunk_ms_max, restored_at } = valid;
         let count = u64::try_from(checked.header.records_count).unwrap_or(0);
         let bytes = batch.len() as u64;
@@ -339,7 +339,7 @@ impl Partition {
             self.meters.messages_in.fetch_add(count, Ordering::Relaxed);
             self.meters.bytes_in.fetch_add(bytes, Ordering::Relaxed);
             let from_memory = !header.is_transactional() && restored_at.is_none() && self.acks_from_memory();
-            core.note_append(appended.base_offset, from_memory);
+            core.record_append(appended.base_offset, from_memory);
             core.count_producers(&self.env);
             if from_memory {
                 self.update_high_watermark(core);
@@ -372,7 +372,7 @@ impl Partition {
         let done = self.when_written(log, 1);
         let appended = log.append_marker(marker, (epoch, now_ms, chunk_ms_max), high_watermark, done)?;
         core.verifications.iter_mut().for_each(|it| it.ended(marker));
-        core.note_append(appended.base_offset, false);
+        core.record_append(appended.base_offset, false);
         core.count_producers(&self.env);
         Ok(appended)
     }
@@ -392,7 +392,7 @@ impl Partition {
     /// Returns the epoch to append in. Fails if this broker does not lead, or if the ISR is too small for `acks`.
     fn check_append(&self, core: &Core, origin: Origin, acks: Acks) -> Result<LeaderEpoch, ErrorCode> {
         let epoch = core.leading()?;
-        core.check_unmirrored()?;
+        core.check_not_mirrored()?;
         match origin {
             // The tier may already have other records at these offsets.
             _ if core.awaits_manifest() => Err(ErrorCode::NotEnoughReplicas),

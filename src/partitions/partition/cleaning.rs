@@ -18,9 +18,9 @@ use ottla_base::env::{Env, SupervisedProgress};
 use ottla_base::ids::{Offset, WallMillis};
 use ottla_base::pacing::{Pacer, time_at_rate};
 use ottla_records::clean::Horizon;
-use ottla_storage::compaction::{Dirt, DirtRules, Pass, Rewrite};
+use ottla_storage::compaction::{CleanableRange, CleanableRules, CleanerPass, Rewrite};
 use ottla_storage::engine::IoClass;
-use ottla_storage::key_offsets::KeyOffsets;
+use ottla_storage::key_offsets::OffsetMap;
 use ottla_storage::log::{ColdRead, PartitionLog};
 use ottla_storage::retention::Chunk;
 
@@ -38,7 +38,7 @@ pub enum CleaningError {
 /// The part of a partition that could be compacted, and whether compaction is due.
 #[derive(Clone, Copy, Debug)]
 pub struct Dirty {
-    pub dirt: Dirt,
+    pub dirt: CleanableRange,
     /// By how many milliseconds the age of the oldest dirty record exceeds `max.compaction.lag.ms`.
     pub overdue_ms: i64,
     /// The dirty ratio exceeds the topic's threshold, or compaction is overdue.
@@ -97,7 +97,7 @@ impl Partition {
         let (dirt, first) = {
             let core = self.core.lock();
             let (log, stable) = core.cleanable()?;
-            let dirt = log.dirt(&self.dirt_rules(), stable, now_ms);
+            let dirt = log.dirt(&self.dirty_rules(), stable, now_ms);
             if dirt.dirty_bytes == 0 {
                 return None;
             }
@@ -121,9 +121,9 @@ impl Partition {
         self.env.blocking(move || cold.run()).await.ok().and_then(|batches| oldest_ms(&batches))
     }
 
-    fn dirt_rules(&self) -> DirtRules {
+    fn dirty_rules(&self) -> CleanableRules {
         let settings = self.settings();
-        DirtRules {
+        CleanableRules {
             segment_bytes: u64::try_from(settings.segment_bytes).unwrap_or(0),
             segment_ms: segment_span(&settings),
             lag_ms_min: settings.min_compaction_lag_ms,
@@ -133,7 +133,7 @@ impl Partition {
     /// Compacts the part of the log that is dirty now, using `keys` as the key table.
     pub async fn clean(
         self: &Arc<Self>,
-        keys: KeyOffsets,
+        keys: OffsetMap,
         throttle: &CleanerThrottle,
     ) -> Result<PassFigures, CleaningError> {
         self.split_large_chunks().await?;
@@ -142,7 +142,7 @@ impl Partition {
         let (mut pass, log_version) = {
             let core = self.core.lock();
             let (log, stable) = core.cleanable().ok_or(CleaningError::Aborted)?;
-            let dirt = log.dirt(&self.dirt_rules(), stable, horizon.now_ms);
+            let dirt = log.dirt(&self.dirty_rules(), stable, horizon.now_ms);
             // Retention may have deleted it since.
             if dirt.dirty_bytes == 0 {
                 return Err(CleaningError::Aborted);
@@ -151,7 +151,7 @@ impl Partition {
         };
         let mut figures = PassFigures::default();
         for chunk in pass.dirty_chunks() {
-            let (held, learnt) = self.step(pass, chunk, Pass::learn).await?;
+            let (held, learnt) = self.step(pass, chunk, CleanerPass::learn).await?;
             pass = held;
             figures.bytes_read += chunk.bytes;
             throttle.wait(&self.env, chunk.bytes).await;
@@ -168,7 +168,7 @@ impl Partition {
             ));
         }
         for chunk in pass.chunks() {
-            let (held, rewrite) = self.step(pass, chunk, Pass::rewrite).await?;
+            let (held, rewrite) = self.step(pass, chunk, CleanerPass::rewrite).await?;
             pass = held;
             let written = rewrite.bytes_written();
             figures.bytes_read += chunk.bytes;
@@ -190,7 +190,7 @@ impl Partition {
         };
         for chunk in chunks {
             let split = self.env.blocking(move || IoClass::Reclaim.run(|| chunk.split())).await;
-            let split = split.inspect_err(|_| self.suspect(0..Offset::MAX));
+            let split = split.inspect_err(|_| self.mark_suspect(0..Offset::MAX));
             let split = split.map_err(|failure| CleaningError::Uncleanable(failure.0))?;
             self.core.lock().log_of_version(log_version)?.split_chunk(split).map_err(|_| CleaningError::Aborted)?;
         }
@@ -200,10 +200,10 @@ impl Partition {
     /// Runs a step of a pass on a blocking thread.
     async fn step<T: Send + 'static>(
         &self,
-        mut pass: Pass,
+        mut pass: CleanerPass,
         chunk: Chunk,
-        work: fn(&mut Pass, &Chunk) -> Result<T, String>,
-    ) -> Result<(Pass, T), CleaningError> {
+        work: fn(&mut CleanerPass, &Chunk) -> Result<T, String>,
+    ) -> Result<(CleanerPass, T), CleaningError> {
         if !self.settings().cleanup_policy.compact {
             return Err(CleaningError::Aborted);
         }
@@ -219,7 +219,7 @@ impl Partition {
             // Records of a deleted partition or on a failed disk cannot be read: nothing is wrong with the log.
             Err(_) if self.core.lock().cleanable().is_none() => Err(CleaningError::Aborted),
             Err(reason) => {
-                self.suspect(chunk.base_offset..chunk.next_offset);
+                self.mark_suspect(chunk.base_offset..chunk.next_offset);
                 Err(CleaningError::Uncleanable(reason))
             }
         }

@@ -23,7 +23,7 @@ impl Partition {
     /// Advances the log start offset (DeleteRecords); -1 means the high watermark. Returns the low watermark once every
     /// active replica has deleted the records below it.
     pub async fn delete_records(self: &Arc<Self>, before: Offset) -> Result<Offset, ErrorCode> {
-        let may_delete = |core: &Core| core.leading().and_then(|_| core.check_unmirrored());
+        let may_delete = |core: &Core| core.leading().and_then(|_| core.check_not_mirrored());
         may_delete(&self.core.lock())?;
         let before = self.delete_from_tier(before).await?;
         let (done, reached, low_watermark) = {
@@ -139,7 +139,7 @@ impl Partition {
         let partition = self.clone();
         let (done, write) = DiskWrite::after(move |outcome| {
             if outcome.is_ok() {
-                partition.deleted_before(offset);
+                partition.on_deleted_before(offset);
             }
         });
         log.delete_before(offset, done).map_err(|_| ErrorCode::KafkaStorageError)?;
@@ -147,7 +147,7 @@ impl Partition {
     }
 
     /// Called when the log starts at `offset`, or later, on stable storage.
-    pub(super) fn deleted_before(&self, offset: Offset) {
+    pub(super) fn on_deleted_before(&self, offset: Offset) {
         let mut core = self.core.lock();
         let started = core.log.as_ref().map_or(0, PartitionLog::log_start);
         core.durable_start = core.durable_start.max(offset.min(started));

@@ -19,11 +19,11 @@ use ottla_records::Erasures;
 use ottla_storage::engine::IoClass;
 use ottla_storage::log::PartitionLog;
 use ottla_storage::log::repairing::bytes_to_store;
-use ottla_storage::rewrite_progress::{RewriteGoal, RewriteProgress};
+use ottla_storage::rewrite_progress::{RewriteProgress, RewriteTarget};
 
 /// How a turn of [`Partition::rewrite`] ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum RewriteTurn {
+pub enum RewriteOutcome {
     /// The log conforms to the jobs and the settings.
     Done,
     /// More work can be done immediately.
@@ -35,17 +35,17 @@ pub enum RewriteTurn {
 impl Partition {
     /// Puts the topic's jobs into effect; called after its key is applied. Queues the log if it needs a pass or a
     /// purge. A mirror filters its appends forever, since its source keeps the records.
-    pub(crate) fn follow_jobs(&self, jobs: &Jobs, is_mirror: bool) {
+    pub(crate) fn apply_jobs(&self, jobs: &Jobs, is_mirror: bool) {
         let core = &mut *self.core.lock();
         let Some(log) = core.log.as_mut() else { return };
-        let goal = goal_of(log, jobs);
+        let goal = rewrite_goal(log, jobs);
         // A rejected write means that the directory has failed, which the engine has reported.
         let _ = log.aim_at(goal);
         let progress = log.rewritten();
         let jobs = &self.with_loaded_jobs(jobs, progress.reached.order);
         let newest = newest_archived(jobs, self.id.topic);
-        core.lacked_job = if newest > progress.reached.order { newest } else { 0 };
-        if core.lacked_job > 0 {
+        core.missing_job = if newest > progress.reached.order { newest } else { 0 };
+        if core.missing_job > 0 {
             self.replication.archive.request(self.id.topic, progress.reached.order);
         }
         let is_needed =
@@ -63,16 +63,16 @@ impl Partition {
     }
 
     /// Hides the records that archived jobs erase. `archived` holds all archived jobs that follow the job `after`.
-    pub(crate) fn follow_archived(&self, after: u32, archived: &[Arc<Job>]) {
+    pub(crate) fn apply_archived_jobs(&self, after: u32, archived: &[Arc<Job>]) {
         let mut core = self.core.lock();
         let Some(reached) = core.log.as_ref().map(|log| log.rewritten().reached.order) else { return };
-        if reached >= after && archived.iter().any(|job| job.id == core.lacked_job) {
+        if reached >= after && archived.iter().any(|job| job.id == core.missing_job) {
             let loaded = archived.iter().filter_map(|job| job.erasure(self.id.partition));
             let all = loaded.chain(core.erasures.iter().cloned()).map(|erasure| (erasure.order, erasure));
             core.erasures = BTreeMap::from_iter(all).into_values().collect();
-            core.lacked_job = 0;
+            core.missing_job = 0;
             core.wake_fetches();
-        } else if core.lacked_job > 0 {
+        } else if core.missing_job > 0 {
             self.replication.archive.request(self.id.topic, reached);
         }
     }
@@ -104,26 +104,26 @@ impl Partition {
         jobs: &Jobs,
         steps: u32,
         pause: impl FnMut(u64) -> F,
-    ) -> Result<RewriteTurn, String> {
+    ) -> Result<RewriteOutcome, String> {
         let (done, earlier_writes) = DiskWrite::new();
         let directory = self.directory();
         let health = &self.replication.health;
         let is_blocked = health.is_blocked(directory);
         let (erasures, log_version, _work) = {
             let core = &mut *self.core.lock();
-            let may_run = core.may_run(LogWork::Erasure) && !is_blocked && core.lacked_job == 0;
+            let may_run = core.may_run(LogWork::Erasure) && !is_blocked && core.missing_job == 0;
             let Some(log) = core.log.as_mut().filter(|log| may_run && !log.is_offline()) else {
-                return Ok(RewriteTurn::Waiting);
+                return Ok(RewriteOutcome::Waiting);
             };
-            let goal = goal_of(log, jobs);
+            let goal = rewrite_goal(log, jobs);
             if log.rewritten().has_reached(goal) {
-                return Ok(RewriteTurn::Done);
+                return Ok(RewriteOutcome::Done);
             }
             let reached = log.rewritten().reached.order;
             let loaded = self.with_loaded_jobs(jobs, reached);
             if newest_archived(&loaded, self.id.topic) > reached {
                 self.replication.archive.request(self.id.topic, reached);
-                return Ok(RewriteTurn::Waiting);
+                return Ok(RewriteOutcome::Waiting);
             }
             log.begin_rewrite(goal, jobs.open().next().map_or(u32::MAX, |state| state.order.id));
             log.when_written(done).map_err(|failure| failure.0)?;
@@ -134,21 +134,21 @@ impl Partition {
         let retired_below = jobs.retired_below(self.id.topic);
         let turn = async {
             match earlier_writes.succeeded().await {
-                true => self.take_steps(erasures, retired_below, log_version, steps, pause).await,
-                false => Ok(RewriteTurn::Waiting),
+                true => self.run_steps(erasures, retired_below, log_version, steps, pause).await,
+                false => Ok(RewriteOutcome::Waiting),
             }
         };
-        health.unless_blocked(directory, turn).await.unwrap_or(Ok(RewriteTurn::Waiting))
+        health.unless_blocked(directory, turn).await.unwrap_or(Ok(RewriteOutcome::Waiting))
     }
 
-    async fn take_steps<F: Future<Output = ()>>(
+    async fn run_steps<F: Future<Output = ()>>(
         self: &Arc<Self>,
         erasures: Erasures,
         retired_below: u32,
         log_version: u16,
         steps: u32,
         mut pause: impl FnMut(u64) -> F,
-    ) -> Result<RewriteTurn, String> {
+    ) -> Result<RewriteOutcome, String> {
         for step in 0..steps {
             let (read, from) = {
                 let mut core = self.core.lock();
@@ -164,7 +164,7 @@ impl Partition {
             match &run {
                 Ok(run) if !self.claim_space(bytes_to_store(run)).await => return Err("the disk is full".into()),
                 Ok(_) => {}
-                Err(_) => self.suspect(from..from + 1),
+                Err(_) => self.mark_suspect(from..from + 1),
             }
             let (done, write) = self.replacement_write();
             let (bytes, is_queued) = {
@@ -173,16 +173,16 @@ impl Partition {
                 let run = run?;
                 let stored = (run.bytes_moved(), log.store_rewritten(run, step, done)?);
                 if stored.1 {
-                    core.note_replacement();
+                    core.record_replacement();
                 }
                 stored
             };
             if is_queued && !write.succeeded().await {
-                return Ok(RewriteTurn::Waiting);
+                return Ok(RewriteOutcome::Waiting);
             }
             pause(bytes).await;
         }
-        Ok(RewriteTurn::More)
+        Ok(RewriteOutcome::More)
     }
 
     /// Removes erased records from the result of a read. Decompresses the batches.
@@ -204,10 +204,10 @@ impl Core {
     }
 }
 
-fn goal_of(log: &PartitionLog, jobs: &Jobs) -> RewriteGoal {
+fn rewrite_goal(log: &PartitionLog, jobs: &Jobs) -> RewriteTarget {
     let rewrites = |state: &&JobState| state.order.kind.erases() || state.order.kind.retires();
     let job = jobs.of_topic(log.id().topic).rfind(rewrites).map_or(0, |state| state.order.id);
-    RewriteGoal { order: job, is_encrypted: log.writing_generation().is_some() }
+    RewriteTarget { order: job, is_encrypted: log.writing_generation().is_some() }
 }
 
 #[cfg(test)]

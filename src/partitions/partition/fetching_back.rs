@@ -17,7 +17,7 @@ use ottla_storage::aborted::AbortedTransaction;
 use ottla_storage::engine::StorageFailure;
 use ottla_storage::log::prepending::EarlierBatches;
 use ottla_storage::log::{Batches, PartitionLog};
-use ottla_tier_format::{AbortedRange, RunHead};
+use ottla_tier_format::{AbortedRange, RunHeader};
 
 /// The offset immediately before the local log start offset, if it should be fetched back.
 pub fn next_offset_to_fetch_back(partition: &Partition) -> Option<Offset> {
@@ -46,7 +46,7 @@ impl Partition {
     /// `job` have been applied to them.
     pub async fn prepend(
         self: &Arc<Self>,
-        (run, head): (&Run, &RunHead),
+        (run, head): (&Run, &RunHeader),
         (from, to): (Offset, Offset),
         mut batches: Batches,
         job: u32,
@@ -97,7 +97,7 @@ impl Partition {
 }
 
 /// The aborted transactions of a run that overlap `range`, as rows of a log.
-fn aborted_of(run: &Run, head: &RunHead, range: std::ops::Range<Offset>) -> Vec<AbortedTransaction> {
+fn aborted_of(run: &Run, head: &RunHeader, range: std::ops::Range<Offset>) -> Vec<AbortedTransaction> {
     let overlapping = head.aborted.iter().filter(|it| it.first_offset < range.end && it.last_offset >= range.start);
     let row = |it: &AbortedRange| {
         // The list is sorted by first offset, and does not include transactions that begin after the run.

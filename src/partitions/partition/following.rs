@@ -22,7 +22,7 @@ use ottla_base::sabotage;
 use ottla_metadata::PartitionRegistration;
 use ottla_records::BatchHeader;
 use ottla_storage::engine::StorageFailure;
-use ottla_storage::log::{FollowerBatches, FollowerRefused, PartitionLog, TruncationPlan, of_internal_topic};
+use ottla_storage::log::{FollowerAppendError, FollowerBatches, PartitionLog, TruncationPlan, mark_internal};
 use ottla_storage::producers::Producers;
 
 /// Where a follower fetches next, and what its fetch request reports about its log.
@@ -65,14 +65,14 @@ pub enum FollowerError {
     Storage(ErrorCode),
 }
 
-impl From<FollowerRefused> for FollowerError {
-    fn from(refused: FollowerRefused) -> FollowerError {
+impl From<FollowerAppendError> for FollowerError {
+    fn from(refused: FollowerAppendError) -> FollowerError {
         match refused {
-            FollowerRefused::Unsound(why) => FollowerError::Invalid(why),
-            FollowerRefused::Overlap { base, log_end } => {
+            FollowerAppendError::Unsound(why) => FollowerError::Invalid(why),
+            FollowerAppendError::Overlap { base, log_end } => {
                 FollowerError::Invalid(format!("a batch starts at offset {base}, below the log end offset {log_end}"))
             }
-            FollowerRefused::Storage(code) => FollowerError::Storage(code),
+            FollowerAppendError::Storage(code) => FollowerError::Storage(code),
         }
     }
 }
@@ -86,7 +86,7 @@ impl Partition {
         core.leader = registration.leader;
         core.leader_high_watermark = core.high_watermark;
         core.tier.iter_mut().for_each(|state| state.leader_start = None);
-        core.fail_waits(ErrorCode::NotLeaderOrFollower);
+        core.fail_waiters(ErrorCode::NotLeaderOrFollower);
         Some(NewRole::Following(registration.leader_epoch))
     }
 
@@ -95,7 +95,7 @@ impl Partition {
     pub fn following(&self) -> Option<(BrokerId, LeaderEpoch)> {
         let core = self.core.lock();
         match core.role {
-            Role::Following(epoch) if !core.steps_aside() => Some((core.leader?, epoch)),
+            Role::Following(epoch) if !core.is_suspended() => Some((core.leader?, epoch)),
             _ => None,
         }
     }
@@ -164,7 +164,7 @@ impl Partition {
         let from_memory = self.acks_from_memory() && ottla_records::batches(sent.batches.clone()).all(is_plain);
         let erasures = self.core.lock().erasures.clone();
         let batches = FollowerBatches::check(sent.batches, at.epoch)?.without(&erasures)?;
-        let batches = if internal_topics::is_internal(&self.topic) { of_internal_topic(batches) } else { batches };
+        let batches = if internal_topics::is_internal(&self.topic) { mark_internal(batches) } else { batches };
         let bytes = batches.bytes();
         let is_empty = batches.is_empty();
         let synced = {
@@ -184,7 +184,7 @@ impl Partition {
             let done = move |outcome| partition.written(directory, Some(end), &outcome);
             log.append_follower(batches, (sent.high_watermark.max(0), now_ms, chunk_ms_max), done)?;
             if !is_empty {
-                core.note_append(at.from, from_memory);
+                core.record_append(at.from, from_memory);
                 core.count_producers(&self.env);
                 core.follow_high_watermark();
                 if is_new_copy {
@@ -290,20 +290,20 @@ impl Partition {
                     partition = %self.name(), %failure,
                     "log truncation failed: cannot read the batch at the truncation offset"
                 );
-                self.suspect(0..Offset::MAX);
+                self.mark_suspect(0..Offset::MAX);
                 OFFLINE
             })?;
             if truncation.to() <= self.core.lock().durable_start {
                 return self.restart_at(at, truncation.to()).await;
             }
             let partition = self.clone();
-            let (done, write) = DiskWrite::after(move |outcome| partition.truncation_written(outcome));
+            let (done, write) = DiskWrite::after(move |outcome| partition.on_truncation_written(outcome));
             let end = {
                 let mut core = self.core.lock();
                 core.check_position(at)?;
                 let Some(log) = core.log.as_mut() else { return Err(FollowerError::Outdated) };
                 let end = log.truncate(truncation, done).map_err(|_| OFFLINE)?;
-                end.inspect(|end| self.note_truncation(&mut core, *end))
+                end.inspect(|end| self.record_truncation(&mut core, *end))
             };
             // Without an end, compaction or retention has changed the log since the plan was made.
             if end.is_some() {
@@ -353,24 +353,24 @@ impl Partition {
         let partition = self.clone();
         let (done, write) = DiskWrite::after(move |outcome| {
             if outcome.is_ok() {
-                partition.deleted_before(offset);
+                partition.on_deleted_before(offset);
             }
-            partition.truncation_written(outcome);
+            partition.on_truncation_written(outcome);
         });
         let Some(log) = core.log.as_mut() else { return Err(FollowerError::Outdated) };
         log.restart_with(offset, producers, done).map_err(|_| OFFLINE)?;
-        core.replicas.iter_mut().for_each(|replicas| replicas.start_over(offset, self.now_ms()));
+        core.replicas.iter_mut().for_each(|replicas| replicas.reset_followers(offset, self.now_ms()));
         core.durable_start = core.durable_start.min(offset);
         core.durable_end = offset;
         core.from_memory_since = Offset::MAX;
         core.high_watermark = offset;
         core.interrupt_work();
-        core.truncations_under_way += 1;
+        core.pending_truncations += 1;
         core.wake_fetches();
         Ok(write)
     }
 
-    fn note_truncation(&self, core: &mut Core, end: Offset) {
+    fn record_truncation(&self, core: &mut Core, end: Offset) {
         if end < core.high_watermark {
             let high_watermark = core.high_watermark;
             tracing::warn!(
@@ -381,18 +381,18 @@ impl Partition {
         } else {
             tracing::info!(partition = %self.name(), end, "truncating the log where it diverges from the leader");
         }
-        core.replicas.iter_mut().for_each(|replicas| replicas.start_over(end, self.now_ms()));
+        core.replicas.iter_mut().for_each(|replicas| replicas.reset_followers(end, self.now_ms()));
         core.durable_end = core.durable_end.min(end);
         core.from_memory_since = Offset::MAX;
         core.interrupt_work();
-        core.truncations_under_way += 1;
+        core.pending_truncations += 1;
         core.wake_fetches();
     }
 
     /// Called when a truncation is on disk, or has failed.
-    fn truncation_written(&self, outcome: &Result<(), StorageFailure>) {
+    fn on_truncation_written(&self, outcome: &Result<(), StorageFailure>) {
         let mut core = self.core.lock();
-        core.truncations_under_way -= 1;
+        core.pending_truncations -= 1;
         if outcome.is_err() {
             core.go_offline(ErrorCode::KafkaStorageError);
         }
@@ -422,14 +422,14 @@ impl Core {
     }
 
     fn position_behind(&self, leader: BrokerId) -> Option<FetchPosition> {
-        let log = self.log.as_ref().filter(|_| !self.steps_aside())?;
+        let log = self.log.as_ref().filter(|_| !self.is_suspended())?;
         let Role::Following(epoch) = self.role else { return None };
         let from = log.log_end();
         let skips_sync = sabotage::on(sabotage::FollowerAcksUnsynced);
         let durable_end = if skips_sync { from } else { self.acknowledged_end().min(from) };
         // The high watermark catches up with the leader's after the sync, so the leader need not send its own again.
         let heard = if durable_end < from { self.leader_high_watermark.min(from) } else { 0 };
-        (self.truncations_under_way == 0 || skips_sync).then(|| FetchPosition {
+        (self.pending_truncations == 0 || skips_sync).then(|| FetchPosition {
             leader,
             epoch,
             from,
@@ -445,7 +445,7 @@ impl Core {
         let log = self.log.as_ref()?;
         let replicas = self.replicas.as_ref()?;
         let epoch = self.leading().ok()?;
-        (self.mirror != MirrorMode::Off && self.truncations_under_way == 0).then(|| FetchPosition {
+        (self.mirror != MirrorMode::Off && self.pending_truncations == 0).then(|| FetchPosition {
             leader: replicas.leader(),
             epoch,
             from: log.log_end(),

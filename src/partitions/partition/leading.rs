@@ -9,14 +9,14 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
-use super::reading::{Planned, Read, ReadRequest};
+use super::reading::{PlannedRead, Read, ReadRequest};
 use super::{Core, MirrorMode, Partition, Role};
 use crate::replicas::{FollowerFetch, IsrProposal, IsrRules, ProposalOutcome, Replicas};
 use crate::replication_quota::is_throttled;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, LeaderEpoch, Offset};
 use ottla_base::sabotage;
-use ottla_metadata::{Altered, PartitionRegistration};
+use ottla_metadata::{AlterPartitionResult, PartitionRegistration};
 use ottla_records::BatchHeader;
 
 /// How the quota of a throttled replica applies to a fetch (`leader.replication.throttled.replicas`).
@@ -90,13 +90,13 @@ impl Partition {
                 }
                 None
             }
-            (Some(leader), _) if leader == self.replication.node => self.lead(core, registration),
+            (Some(leader), _) if leader == self.replication.node => self.become_leader(core, registration),
             (leader, Role::Following(held)) if held == registration.leader_epoch && leader == core.leader => None,
             _ => self.follow(core, registration),
         }
     }
 
-    fn lead(self: &Arc<Self>, core: &mut Core, registration: &PartitionRegistration) -> Option<NewRole> {
+    fn become_leader(self: &Arc<Self>, core: &mut Core, registration: &PartitionRegistration) -> Option<NewRole> {
         let epoch = registration.leader_epoch;
         let partition = self.clone();
         self.rejoin_tier(core, registration.recovering);
@@ -163,7 +163,7 @@ impl Partition {
         let replicas = core.replicas.as_ref().ok_or(ErrorCode::NotLeaderOrFollower)?;
         replicas.check_fetch(fetch, ask.leader_epoch >= 0)?;
         let in_sync = replicas.isr().contains(&fetch.id);
-        let diverges = |planned| matches!(planned, Planned::Done(Read { diverging: Some(_), .. }));
+        let diverges = |planned| matches!(planned, PlannedRead::Done(Read { diverging: Some(_), .. }));
         if first && !diverges(core.plan_read(&ask.without_records())?) {
             self.note_fetch(&mut core, fetch);
         }
@@ -180,7 +180,7 @@ impl Partition {
         })
     }
 
-    pub(crate) fn has_in_isr(&self, replica: BrokerId) -> bool {
+    pub(crate) fn is_in_isr(&self, replica: BrokerId) -> bool {
         self.core.lock().replicas.as_ref().is_some_and(|replicas| replicas.isr().contains(&replica))
     }
 
@@ -213,47 +213,47 @@ impl Partition {
     fn note_fetch(&self, core: &mut Core, fetch: &FollowerFetch) {
         let (Some(log), Some(replicas)) = (&core.log, &mut core.replicas) else { return };
         if core.tier.is_some() {
-            replicas.note_reported_start(fetch.id, core.durable_start);
+            replicas.record_reported_start(fetch.id, core.durable_start);
         }
         if replicas.note_fetch(fetch, log.log_end(), self.now_ms()) {
             // A request that the follower has abandoned may arrive late. Its current session then has to correct this.
             core.wake_end_fetches();
         }
-        self.follower_moved(core, fetch.id);
+        self.on_follower_progress(core, fetch.id);
     }
 
     /// Handles a follower's report that everything before `report.offset` is on its disk. A report that would be
     /// rejected as a fetch is ignored: the follower learns of the error from its fetch.
-    pub(crate) fn note_follower_sync(&self, ask: &ReadRequest, report: &FollowerFetch) {
+    pub(crate) fn record_follower_sync(&self, ask: &ReadRequest, report: &FollowerFetch) {
         let mut core = self.core.lock();
-        let agrees = |planned| !matches!(planned, Planned::Done(Read { diverging: Some(_), .. }));
+        let agrees = |planned| !matches!(planned, PlannedRead::Done(Read { diverging: Some(_), .. }));
         if core.check_epoch(ask.leader_epoch, true).is_err() || !core.plan_read(ask).is_ok_and(agrees) {
             return;
         }
         let Core { log: Some(log), replicas: Some(replicas), .. } = &mut *core else { return };
-        replicas.note_sync(report, log.log_end(), self.now_ms());
-        self.follower_moved(&mut core, report.id);
+        replicas.record_sync(report, log.log_end(), self.now_ms());
+        self.on_follower_progress(&mut core, report.id);
     }
 
     /// True if further fetches by follower `id` have no effect until the partition changes.
-    pub(crate) fn is_level_with(&self, id: BrokerId) -> bool {
+    pub(crate) fn is_follower_at_end(&self, id: BrokerId) -> bool {
         let core = self.core.lock();
         let (Some(log), Some(replicas)) = (&core.log, &core.replicas) else { return false };
-        replicas.is_level(id, log.log_end())
+        replicas.is_at_log_end(id, log.log_end())
             && core.high_watermark == log.log_end()
             && core.waiters.as_ref().is_none_or(|waiters| waiters.deletions.is_empty())
     }
 
     /// Updates the ISR and the watermarks after follower `id` has reported a new offset.
-    fn follower_moved(&self, core: &mut Core, id: BrokerId) {
+    fn on_follower_progress(&self, core: &mut Core, id: BrokerId) {
         let (Some(log), Some(replicas)) = (&core.log, &mut core.replicas) else { return };
         let high_watermark = core.high_watermark;
         let full_directories = &self.replication.health.full_directories;
         let is_proposed = self.with_isr_rules(|rules| {
             let spare = replicas.directory_if_spare(id, rules);
             match spare.is_some_and(|directory| full_directories.rejects(id, directory, &self.topic)) {
-                true => replicas.propose_leaving_full(id, log.log_end(), rules),
-                false => replicas.propose_joining(id, high_watermark, rules),
+                true => replicas.propose_shrink_full(id, log.log_end(), rules),
+                false => replicas.propose_expand(id, high_watermark, rules),
             }
         });
         if is_proposed {
@@ -280,7 +280,7 @@ impl Partition {
     pub fn shrink_isr(&self) {
         let mut core = self.core.lock();
         let Core { log: Some(log), replicas: Some(replicas), .. } = &mut *core else { return };
-        let leaving = self.with_isr_rules(|rules| replicas.propose_leaving(log.log_end(), rules));
+        let leaving = self.with_isr_rules(|rules| replicas.propose_shrink(log.log_end(), rules));
         if !leaving.is_empty() {
             let log_end = log.log_end();
             tracing::info!(partition = %self.name(), ?leaving, log_end, "shrinking ISR: followers are out of sync");
@@ -298,7 +298,7 @@ impl Partition {
     }
 
     /// Applies the controller's response to a proposal. Returns true if the proposal must be sent again.
-    pub fn isr_answered(&self, proposal: &IsrProposal, response: &Altered) -> bool {
+    pub fn isr_answered(&self, proposal: &IsrProposal, response: &AlterPartitionResult) -> bool {
         let mut core = self.core.lock();
         let Some(replicas) = &mut core.replicas else { return false };
         let members = replicas.isr().len();
@@ -342,9 +342,9 @@ impl Partition {
     }
 
     /// Fails if the ISR shrank below its minimum while a record was being replicated.
-    pub(super) fn check_committed_on_minimum(&self, core: &Core) -> Result<(), ErrorCode> {
+    pub(super) fn check_committed_on_min_isr(&self, core: &Core) -> Result<(), ErrorCode> {
         let on_minimum = |replicas: &Replicas| {
-            replicas.is_only_replica() || self.with_isr_rules(|rules| replicas.committed_on_minimum(rules))
+            replicas.is_only_replica() || self.with_isr_rules(|rules| replicas.is_committed_on_min_isr(rules))
         };
         match &core.replicas {
             Some(replicas) if !on_minimum(replicas) => Err(ErrorCode::NotEnoughReplicasAfterAppend),

@@ -18,7 +18,7 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, LeaderEpoch, Offset, ProducerId};
 use ottla_base::sabotage;
 use ottla_config::TopicSettings;
-use ottla_metadata::{PartitionRegistration, PartitionStop};
+use ottla_metadata::{CutoverPoint, PartitionRegistration};
 use ottla_records::EndMarker;
 use ottla_storage::log::FollowerBatches;
 use ottla_storage::producers::TransactionMarker;
@@ -26,13 +26,13 @@ use ottla_storage::retention::{RetentionSettings, forecast};
 
 /// The state of a partition's mirror, according to the metadata.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum MirrorStanding<'a> {
+pub(crate) enum PartitionMirrorStatus<'a> {
     Copying {
         is_stopping: bool,
     },
     /// `given` holds the producer ids that this cluster has allocated, which the source's producers may have too.
     Stopped {
-        at: PartitionStop,
+        at: CutoverPoint,
         given: &'a [Range<ProducerId>],
     },
 }
@@ -58,11 +58,12 @@ pub fn retention_forecast(partition: &Partition, settings: &TopicSettings) -> Op
 }
 
 /// On a leader: those of `replicas` that are not known to have the same log end offset as the leader.
-pub fn unlevel_replicas(partition: &Partition, replicas: &[BrokerId]) -> Vec<BrokerId> {
+pub fn replicas_not_at_end(partition: &Partition, replicas: &[BrokerId]) -> Vec<BrokerId> {
     let core = partition.core.lock();
     let known = core.replicas.as_ref().zip(core.log.as_ref());
-    let is_level = |id: BrokerId| known.is_some_and(|(it, log)| it.leader() == id || it.is_level(id, log.log_end()));
-    replicas.iter().copied().filter(|id| !is_level(*id)).collect()
+    let is_at_log_end =
+        |id: BrokerId| known.is_some_and(|(it, log)| it.leader() == id || it.is_at_log_end(id, log.log_end()));
+    replicas.iter().copied().filter(|id| !is_at_log_end(*id)).collect()
 }
 
 impl Partition {
@@ -70,16 +71,16 @@ impl Partition {
     pub(crate) fn apply_mirrored(
         self: &Arc<Self>,
         registration: &PartitionRegistration,
-        standing: MirrorStanding<'_>,
+        standing: PartitionMirrorStatus<'_>,
     ) -> Option<NewRole> {
         let mut core = self.core.lock();
         core.mirror = match standing {
-            MirrorStanding::Copying { is_stopping: false } => MirrorMode::Copying,
-            MirrorStanding::Copying { is_stopping: true } => MirrorMode::Stopping,
-            MirrorStanding::Stopped { .. } => MirrorMode::Off,
+            PartitionMirrorStatus::Copying { is_stopping: false } => MirrorMode::Copying,
+            PartitionMirrorStatus::Copying { is_stopping: true } => MirrorMode::Stopping,
+            PartitionMirrorStatus::Stopped { .. } => MirrorMode::Off,
         };
         let role = self.register(&mut core, registration);
-        if let (Some(NewRole::Leading(own)), MirrorStanding::Stopped { at, given }) = (role, standing)
+        if let (Some(NewRole::Leading(own)), PartitionMirrorStatus::Stopped { at, given }) = (role, standing)
             && let Err(code) = self.take_over(&mut core, at, own, given)
         {
             tracing::error!(partition = %self.name(), %code, "cannot abort the transactions that were open when \
@@ -119,7 +120,7 @@ impl Partition {
         let directory = log.directory();
         let done = move |outcome| partition.written(directory, Some(end), &outcome);
         log.append_follower(batches, (core.high_watermark, now_ms, chunk_ms_max), done)?;
-        core.note_append(at.from, false);
+        core.record_append(at.from, false);
         core.count_producers(&self.env);
         self.replication.traffic.note(self.id, &self.meters);
         self.meters.messages_in.fetch_add((end - at.from).unsigned_abs(), Ordering::Relaxed);
@@ -132,7 +133,7 @@ impl Partition {
     fn take_over(
         self: &Arc<Self>,
         core: &mut Core,
-        noted: PartitionStop,
+        noted: CutoverPoint,
         own: LeaderEpoch,
         given: &[Range<ProducerId>],
     ) -> Result<(), ErrorCode> {
@@ -157,7 +158,7 @@ impl Partition {
         }
         let is_own = |id: ProducerId| given.iter().any(|ids| ids.contains(&id));
         let forgotten = log.forget_producers_before(stop, is_own).map_err(|_| ErrorCode::KafkaStorageError);
-        core.note_append(log_end, false);
+        core.record_append(log_end, false);
         forgotten
     }
 }

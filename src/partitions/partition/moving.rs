@@ -225,7 +225,7 @@ impl Partition {
         if !core.may_run(LogWork::Move) {
             return Ok(MoveStep::Nothing(MoveProgress::Waiting));
         }
-        let Core { log, moving, durable_end, log_version, truncations_under_way, .. } = &mut *core;
+        let Core { log, moving, durable_end, log_version, pending_truncations, .. } = &mut *core;
         let (Some(log), Some(future)) = (log.as_mut().filter(|log| !log.is_offline()), moving.future.as_mut()) else {
             moving.has_mover = false;
             return Ok(MoveStep::Nothing(MoveProgress::Ended));
@@ -260,7 +260,7 @@ impl Partition {
             let adopted = future.adopt_producers(log, done);
             return adopted.map(|()| MoveStep::Prepare(write, *log_version)).map_err(|failure| failure.0);
         }
-        if !moving.may_leave(log.directory()) || *truncations_under_way > 0 {
+        if !moving.may_leave(log.directory()) || *pending_truncations > 0 {
             // The completion of a truncation is reported by the disk that the log is still on.
             return Ok(MoveStep::Nothing(MoveProgress::Waiting));
         }
@@ -295,7 +295,8 @@ impl Partition {
 
     async fn copy_to_future(&self, read: CopyRead, from: Offset, log_version: u16) -> Result<MoveProgress, String> {
         let copied = self.env.blocking(move || IoClass::Reclaim.run(|| read.run())).await;
-        let copied = copied.inspect_err(|_| self.suspect(from..from + 1)).map_err(|failure| failure.to_string())?;
+        let copied =
+            copied.inspect_err(|_| self.mark_suspect(from..from + 1)).map_err(|failure| failure.to_string())?;
         let bytes = copied.bytes();
         let span_ms_max = chunk_span(&self.settings.load());
         let (done, write) = DiskWrite::new();
@@ -330,7 +331,7 @@ impl Partition {
                 && core.moving.prepared == Some(core.log_version)
                 && may_leave
                 && is_free
-                && core.truncations_under_way == 0;
+                && core.pending_truncations == 0;
             let Some(rest) = log.rest(future.log_end()).filter(|_| is_ready) else {
                 return Ok(MoveProgress::Copied(0));
             };
@@ -341,7 +342,7 @@ impl Partition {
             }
             let partition = self.clone();
             let end = future.log_end();
-            let (done, write) = DiskWrite::after(move |outcome| partition.replacement_written(to, end, outcome));
+            let (done, write) = DiskWrite::after(move |outcome| partition.on_replacement_written(to, end, outcome));
             future.take_place_of(log, core.high_watermark, done).map_err(|failure| failure.0)?;
             core.moving.replaced = core.moving.future.take();
             // Until this swap, `replaced` holds the copy.
@@ -363,7 +364,12 @@ impl Partition {
 
     /// Called when the replacement log, which is in `directory` and ends at `end`, is on disk, or when writing it has
     /// failed.
-    fn replacement_written(self: &Arc<Self>, directory: KafkaUuid, end: Offset, outcome: &Result<(), StorageFailure>) {
+    fn on_replacement_written(
+        self: &Arc<Self>,
+        directory: KafkaUuid,
+        end: Offset,
+        outcome: &Result<(), StorageFailure>,
+    ) {
         if outcome.is_ok() {
             let mut core = self.core.lock();
             core.moving.is_replacement_durable = true;

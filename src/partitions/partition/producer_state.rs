@@ -47,12 +47,12 @@ pub fn is_untouched(partition: &Partition) -> bool {
 impl Partition {
     /// Expires producers that have been idle for too long.
     pub fn forget_producers(&self, idle_ms_max: i64) {
-        self.forget_some_producers(idle_ms_max, (ProducerId::MIN, usize::MAX));
+        self.expire_idle_producers(idle_ms_max, (ProducerId::MIN, usize::MAX));
     }
 
     /// Expires idle producers among a limited number of producers, starting at a given id. Returns how many were
     /// expired, and the id to continue from, if any is left.
-    pub(crate) fn forget_some_producers(
+    pub(crate) fn expire_idle_producers(
         &self,
         idle_ms_max: i64,
         part: (ProducerId, usize),

@@ -22,7 +22,7 @@ use ottla_records::{BatchHeader, Erasures};
 use ottla_storage::aborted::AbortedTransaction;
 use ottla_storage::engine::SummarizedRange;
 use ottla_storage::log::{
-    Batches, ColdRead, FoundRecord, ReadFailure, TimestampLookup, has_retired_key, note_tail_read, read_verified,
+    Batches, ColdRead, FoundRecord, ReadFailure, TimestampLookup, has_retired_key, read_verified, record_tail_read,
 };
 
 /// Which records a reader may see (KIP-98 and Fetch's replica id).
@@ -129,7 +129,7 @@ pub struct OffsetReader {
 }
 
 /// The part of a read that happens under the partition's lock.
-pub(super) enum Planned {
+pub(super) enum PlannedRead {
     Done(Read),
     /// Everything except the batches, which are on disk.
     OnDisk(Read, ColdRead),
@@ -139,7 +139,7 @@ pub(super) enum Planned {
 
 /// The record that a timestamp lookup searches for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum TimeTarget {
+pub(super) enum TimestampLookupTarget {
     AtOrAfter(WallMillis),
     Largest,
 }
@@ -177,24 +177,24 @@ impl Partition {
     }
 
     /// The read plan, and the erasures that the log has yet to apply.
-    fn plan_read(&self, ask: &ReadRequest) -> Result<(Planned, Erasures), ErrorCode> {
+    fn plan_read(&self, ask: &ReadRequest) -> Result<(PlannedRead, Erasures), ErrorCode> {
         let mut core = self.core.lock();
         core.check_epoch(ask.leader_epoch, ask.leader_only)?;
-        if core.steps_aside() && !compares_replicas(ask) {
+        if core.is_suspended() && !compares_replicas(ask) {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
-        if core.lacked_job > 0 {
+        if core.missing_job > 0 {
             return Err(ErrorCode::OffsetNotAvailable);
         }
         let may_miss_aborts = ask.isolation == Isolation::ReadCommitted && core.moving.is_replacing();
         let planned = match core.plan_read(ask)? {
-            Planned::OnDisk(read, _) if ask.from >= core.durable_end || may_miss_aborts => {
+            PlannedRead::OnDisk(read, _) if ask.from >= core.durable_end || may_miss_aborts => {
                 core.waiters.get_or_insert_default().has_read_behind_disk = true;
-                Planned::Done(read)
+                PlannedRead::Done(read)
             }
             // No batch would fit.
-            Planned::OnDisk(read, _) if ask.bytes_max < ottla_records::HEADER_BYTES && !ask.at_least_one => {
-                Planned::Done(read)
+            PlannedRead::OnDisk(read, _) if ask.bytes_max < ottla_records::HEADER_BYTES && !ask.at_least_one => {
+                PlannedRead::Done(read)
             }
             planned => planned,
         };
@@ -204,9 +204,9 @@ impl Partition {
     /// Reads from memory; `None` if the disk is needed, or if erased records have to be removed.
     pub fn read_now(&self, ask: &ReadRequest) -> Option<Result<Read, ErrorCode>> {
         let found = match self.plan_read(ask) {
-            Ok((Planned::OnDisk(..), _)) => return None,
-            Ok((Planned::InTier(read), _)) => self.read_tier(read, ask),
-            Ok((Planned::Done(read), hidden)) => Ok((read, hidden)),
+            Ok((PlannedRead::OnDisk(..), _)) => return None,
+            Ok((PlannedRead::InTier(read), _)) => self.read_tier(read, ask),
+            Ok((PlannedRead::Done(read), hidden)) => Ok((read, hidden)),
             Err(code) => Err(code),
         };
         match found {
@@ -225,7 +225,7 @@ impl Partition {
     /// [`Partition::read_blocking`]. Blocking.
     pub(crate) fn read_ranges(&self, ask: &ReadRequest, valid_for: Duration) -> Option<(Read, Vec<SummarizedRange>)> {
         let local_start = self.local_start_if_tiered();
-        let (Planned::OnDisk(read, work), hidden) = self.plan_read(ask).ok()? else { return None };
+        let (PlannedRead::OnDisk(read, work), hidden) = self.plan_read(ask).ok()? else { return None };
         let found = (hidden.is_empty() || hidden.end() <= ask.from)
             .then(|| read_verified(&work, valid_for, read.aborted.is_some()))?
             .filter(|found| hidden.is_empty() || hidden.end() <= found.ranges[0].0.base_offset)?;
@@ -242,9 +242,9 @@ impl Partition {
             let local_start = self.local_start_if_tiered();
             let (planned, hidden) = self.plan_read(ask)?;
             match planned {
-                Planned::Done(read) => return Ok((read, hidden)),
-                Planned::InTier(read) => return self.read_tier(read, ask),
-                Planned::OnDisk(read, work) => {
+                PlannedRead::Done(read) => return Ok((read, hidden)),
+                PlannedRead::InTier(read) => return self.read_tier(read, ask),
+                PlannedRead::OnDisk(read, work) => {
                     let found = match read.aborted {
                         Some(_) => {
                             work.run_committed().map(|(batches, aborted)| (batches, Some(first_offsets(&aborted))))
@@ -273,7 +273,7 @@ impl Partition {
             self.meters.corrupt_reads.fetch_add(1, Ordering::Relaxed);
         }
         tracing::error!(partition = %self.name(), %failure, "cannot read partition log from disk");
-        let may_be_repaired = !has_retired_key(failure) && self.replication.health.suspect(self.id, offsets);
+        let may_be_repaired = !has_retired_key(failure) && self.replication.health.mark_suspect(self.id, offsets);
         if may_be_repaired && self.core.lock().has_other_replicas() {
             ErrorCode::NotLeaderOrFollower
         } else {
@@ -310,7 +310,7 @@ impl Partition {
     /// log end, an append also counts.
     pub fn watch_for(&self, list: &Arc<ChangedPartitions>, number: u64, isolation: Isolation) -> Arc<ChangeWatch> {
         let mut core = self.core.lock();
-        core.note_idle_fetches();
+        core.record_idle_fetches();
         let log_end = core.log.as_ref().map_or(Offset::MAX, |log| log.log_end());
         let waiters = core.waiters.get_or_insert_default();
         let watches = if isolation == Isolation::LogEnd { &mut waiters.end_sessions } else { &mut waiters.sessions };
@@ -342,15 +342,19 @@ impl Partition {
         target: WallMillis,
         reader: OffsetReader,
     ) -> Result<Option<FoundRecord>, ErrorCode> {
-        self.look_up(reader, TimeTarget::AtOrAfter(target)).await
+        self.look_up(reader, TimestampLookupTarget::AtOrAfter(target)).await
     }
 
     /// The first record with the largest timestamp (KIP-734).
     pub async fn offset_of_max_timestamp(&self, reader: OffsetReader) -> Result<Option<FoundRecord>, ErrorCode> {
-        self.look_up(reader, TimeTarget::Largest).await
+        self.look_up(reader, TimestampLookupTarget::Largest).await
     }
 
-    async fn look_up(&self, reader: OffsetReader, target: TimeTarget) -> Result<Option<FoundRecord>, ErrorCode> {
+    async fn look_up(
+        &self,
+        reader: OffsetReader,
+        target: TimestampLookupTarget,
+    ) -> Result<Option<FoundRecord>, ErrorCode> {
         loop {
             let directory = self.directory();
             let (lookup, up_to, local_start, needs_tier) = {
@@ -367,8 +371,8 @@ impl Partition {
             // The lookup reads the disk only.
             self.synced(up_to).await?;
             let look = move |lookup: TimestampLookup| match target {
-                TimeTarget::AtOrAfter(time) => lookup.at_or_after(time),
-                TimeTarget::Largest => lookup.largest(),
+                TimestampLookupTarget::AtOrAfter(time) => lookup.at_or_after(time),
+                TimestampLookupTarget::Largest => lookup.largest(),
             };
             let found = self.read_disk(move || look(lookup)).await?;
             // If the log has moved meanwhile, it may have been deleted in the directory of this lookup.
@@ -381,7 +385,11 @@ impl Partition {
             }
             let tiered = Box::pin(self.look_up_in_tier(local_start, target, local)).await?;
             let tiered = tiered.filter(|it| it.offset < up_to);
-            return Ok(if target == TimeTarget::Largest { later_in_time(tiered, local) } else { tiered.or(local) });
+            return Ok(if target == TimestampLookupTarget::Largest {
+                max_by_timestamp(tiered, local)
+            } else {
+                tiered.or(local)
+            });
         }
     }
 
@@ -428,7 +436,7 @@ fn first_offsets(aborted: &[AbortedTransaction]) -> Vec<(ProducerId, Offset)> {
 }
 
 impl Core {
-    pub(super) fn plan_read(&self, ask: &ReadRequest) -> Result<Planned, ErrorCode> {
+    pub(super) fn plan_read(&self, ask: &ReadRequest) -> Result<PlannedRead, ErrorCode> {
         let mut offsets = self.offsets()?;
         let log_start = offsets.log_start;
         // Any replica serves the debugging consumer.
@@ -457,7 +465,7 @@ impl Core {
             }
             if epoch < ask.last_fetched_epoch || end_offset < ask.from {
                 let diverging = Some(Divergence { epoch, end_offset });
-                return Ok(Planned::Done(Read { diverging, ..read }));
+                return Ok(PlannedRead::Done(Read { diverging, ..read }));
             }
         }
         if ask.from < log_start || ask.from > offsets.log_end {
@@ -472,7 +480,7 @@ impl Core {
                 return Err(ErrorCode::OffsetMovedToTieredStorage);
             }
             Some(remote) if (remote.start..remote.end.min(self.local_start())).contains(&ask.from) => {
-                return Ok(Planned::InTier(read));
+                return Ok(PlannedRead::InTier(read));
             }
             Some(_) if ask.from < from && self.leading().is_err() => return Err(ErrorCode::OffsetNotAvailable),
             Some(remote) if (remote.end..from).contains(&ask.from) => return Err(ErrorCode::KafkaStorageError),
@@ -485,14 +493,14 @@ impl Core {
         match read_to(bound).or_else(|work| if passes_disk { read_to(durable) } else { Err(work) }) {
             Ok(batches) => {
                 if ask.isolation != Isolation::LogEnd && !batches.is_empty() {
-                    note_tail_read(log, batches.iter().map(Bytes::len).sum());
+                    record_tail_read(log, batches.iter().map(Bytes::len).sum());
                 }
                 let last =
                     batches.last().filter(|_| read.aborted.is_some()).and_then(|last| BatchHeader::parse(last).ok());
                 let aborted = last.map(|last| first_offsets(&log.aborted(from, last.next_offset())));
-                Ok(Planned::Done(Read { batches, aborted: aborted.or(read.aborted), ..read }))
+                Ok(PlannedRead::Done(Read { batches, aborted: aborted.or(read.aborted), ..read }))
             }
-            Err(work) => Ok(Planned::OnDisk(read, work)),
+            Err(work) => Ok(PlannedRead::OnDisk(read, work)),
         }
     }
 
@@ -505,6 +513,6 @@ impl Core {
 }
 
 /// The record with the larger timestamp; on a tie, the one with the lower offset.
-pub(super) fn later_in_time(one: Option<FoundRecord>, other: Option<FoundRecord>) -> Option<FoundRecord> {
+pub(super) fn max_by_timestamp(one: Option<FoundRecord>, other: Option<FoundRecord>) -> Option<FoundRecord> {
     one.into_iter().chain(other).max_by_key(|it| (it.timestamp, std::cmp::Reverse(it.offset)))
 }

@@ -20,7 +20,7 @@ use ottla_storage::producers::Producers;
 
 /// How long a background writer waits for free space, and how often it checks.
 const SPACE_TIMEOUT: Duration = Duration::from_secs(30);
-const SPACE_PAUSE: Duration = Duration::from_millis(100);
+const SPACE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 const INTERRUPTED: &str = "the replica repair was interrupted because the partition log changed";
 
@@ -48,8 +48,8 @@ impl Partition {
     }
 
     /// Schedules these offsets for inspection, because background work could not read them.
-    pub(super) fn suspect(&self, offsets: Range<Offset>) {
-        self.replication.health.suspect(self.id, offsets);
+    pub(super) fn mark_suspect(&self, offsets: Range<Offset>) {
+        self.replication.health.mark_suspect(self.id, offsets);
     }
 
     /// Waits until `bytes` are reserved on the log's disk. Returns false if that takes too long, or if the log was
@@ -64,7 +64,7 @@ impl Partition {
                 Some(_) if self.env.now() < deadline => {}
                 _ => return false,
             }
-            self.env.sleep(SPACE_PAUSE).await;
+            self.env.sleep(SPACE_POLL_INTERVAL).await;
         }
     }
 }
@@ -135,7 +135,7 @@ impl LogRepair {
         {
             let mut core = self.partition.core.lock();
             splice.apply(core.log_of_version(self.log_version).map_err(|_| INTERRUPTED)?, done)?;
-            core.note_replacement();
+            core.record_replacement();
         }
         if write.succeeded().await { Ok(true) } else { Err("the data directory is offline".into()) }
     }
@@ -161,7 +161,8 @@ impl LogRepair {
         self.with_snapshot(|_| Ok(())).await?;
         let write = {
             let mut core = self.partition.core.lock();
-            if !matches!(core.role, Role::Following(_)) || !core.steps_aside() || core.log_version != self.log_version {
+            if !matches!(core.role, Role::Following(_)) || !core.is_suspended() || core.log_version != self.log_version
+            {
                 return Err(INTERRUPTED.into());
             }
             self.partition.restart_log(&mut core, 0, Producers::new()).map_err(|_| INTERRUPTED)?

@@ -29,7 +29,7 @@ impl Core {
     }
 
     /// Marks the write of [`Partition::replacement_write`] as queued.
-    pub(super) fn note_replacement(&mut self) {
+    pub(super) fn record_replacement(&mut self) {
         self.work.set(LogWork::Replacement, true);
     }
 }

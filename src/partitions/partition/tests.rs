@@ -80,7 +80,7 @@ async fn a_new_leader_keeps_acknowledged_records_and_the_old_one_truncates_the_r
         cluster.partition(2).isr_proposal().unwrap().isr,
         [(BrokerId(2), 20), (BrokerId(3), 30), (BrokerId(1), 10)]
     );
-    cluster.agree(2);
+    cluster.accept_proposal(2);
     assert_eq!(cluster.partition(2).isr_proposal(), None);
     cluster.produce(2, 1).await.unwrap();
     cluster.catch_up(&[3]).await;
@@ -160,7 +160,7 @@ async fn acks_all_is_refused_while_the_isr_is_below_its_minimum() {
     assert_eq!(cluster.ends(1), (0, 1), "nothing is committed");
     cluster.catch_up(&[2]).await;
     assert_eq!(cluster.ends(1), (0, 1));
-    cluster.agree(1);
+    cluster.accept_proposal(1);
     assert_eq!(cluster.ends(1), (1, 1));
     assert_eq!(append(&cluster, Bytes::new(), Origin::Client), Err(ErrorCode::InvalidRecord));
     assert_eq!(append(&cluster, batch(1), Origin::Client), Ok(2));

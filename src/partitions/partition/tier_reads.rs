@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use super::Partition;
-use super::reading::{Isolation, Read, ReadRequest, TimeTarget, later_in_time};
+use super::reading::{Isolation, Read, ReadRequest, TimestampLookupTarget, max_by_timestamp};
 use crate::waiters::FetchWait;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, WallMillis};
@@ -18,7 +18,7 @@ use ottla_metadata::jobs::erasures_in_tier;
 use ottla_metadata::tier::{RemoteLog, Run, indexes_of};
 use ottla_records::{BatchHeader, Erasures};
 use ottla_storage::log::FoundRecord;
-use ottla_tier_format::{Packs, RunQuery, Tier, TierError, TierRead, TierReading, TierWork};
+use ottla_tier_format::{Packs, RunQuery, Tier, TierError, TierOperation, TierRead, TierReadRequest};
 
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
@@ -77,14 +77,14 @@ impl Partition {
     pub(crate) async fn wait_for_tier(&self, from: Offset, waits_anyway: Duration) {
         let Some(access) = self.replication.tier_access() else { return };
         let wait_max = Duration::from_millis(access.config.load().broker().remote_fetch_max_wait_ms.max(0) as u64);
-        if wait_max <= waits_anyway || !self.is_on_its_way(from) {
+        if wait_max <= waits_anyway || !self.is_download_pending(from) {
             return;
         }
         let wait = FetchWait::new();
         let arrived = async {
             loop {
                 self.watch(&wait);
-                if !self.is_on_its_way(from) {
+                if !self.is_download_pending(from) {
                     return;
                 }
                 wait.news().await;
@@ -120,7 +120,7 @@ impl Partition {
         }
     }
 
-    fn is_on_its_way(&self, from: Offset) -> bool {
+    fn is_download_pending(&self, from: Offset) -> bool {
         let Some(access) = self.replication.tier_access().filter(|_| self.is_only_in_tier(from)) else { return false };
         let ask = ReadRequest {
             from,
@@ -143,7 +143,8 @@ impl Partition {
         let wake = Arc::new(move || partition.upgrade().iter().for_each(|it| it.core.lock().wake_fetches()));
         let ReadRequest { from, bytes_max, at_least_one, .. } = *ask;
         let indexes = indexes_of(&image.tier);
-        let reading = TierReading { id: self.id, log, from, up_to: up_to.min(log.end), bytes_max, at_least_one, wake };
+        let reading =
+            TierReadRequest { id: self.id, log, from, up_to: up_to.min(log.end), bytes_max, at_least_one, wake };
         match indexes.span(self.id).filter(|span| from < span.to) {
             Some(_) => access.tier.read_indexed(indexes, &reading),
             None => access.tier.read(&reading),
@@ -155,17 +156,17 @@ impl Partition {
     pub(super) async fn look_up_in_tier(
         &self,
         local_start: Offset,
-        target: TimeTarget,
+        target: TimestampLookupTarget,
         local: Option<FoundRecord>,
     ) -> Result<Option<FoundRecord>, ErrorCode> {
         let access = self.replication.tier_access().ok_or(ErrorCode::KafkaStorageError)?;
         let timeout_ms = access.config.load().broker().remote_list_offsets_request_timeout_ms.max(1) as u64;
         let search = async {
             loop {
-                let best = local.filter(|_| target == TimeTarget::Largest);
+                let best = local.filter(|_| target == TimestampLookupTarget::Largest);
                 let outcome = self.search_tier(&access.tier, &access.metadata.image(), local_start, target, best).await;
                 let failure = outcome.as_ref().err().map(TierError::to_string);
-                access.tier.meters().note(TierWork::Fetch, self.env.wall_ms(), failure);
+                access.tier.meters().note(TierOperation::Fetch, self.env.wall_ms(), failure);
                 match outcome {
                     Err(TierError::Unavailable(_)) => self.env.sleep(RETRY_DELAY).await,
                     outcome => return outcome.map_err(|_| ErrorCode::KafkaStorageError),
@@ -180,33 +181,33 @@ impl Partition {
         tier: &Tier,
         image: &ClusterImage,
         local_start: Offset,
-        target: TimeTarget,
+        target: TimestampLookupTarget,
         mut best: Option<FoundRecord>,
     ) -> Result<Option<FoundRecord>, TierError> {
         let Some(remote) = image.tier.tiered(self.id) else { return Ok(best) };
         let indexes = indexes_of(&image.tier);
         let listed = remote.runs.as_slice();
-        if target == TimeTarget::Largest {
+        if target == TimestampLookupTarget::Largest {
             best = self.search_runs(tier.packs(), listed, remote.start..local_start, target, best).await?;
         }
         let Some(span) = indexes.span(self.id) else {
             return match target {
-                TimeTarget::Largest => Ok(best),
+                TimestampLookupTarget::Largest => Ok(best),
                 _ => self.search_runs(tier.packs(), listed, remote.start..local_start, target, best).await,
             };
         };
         // The span's timestamp bound locates the largest timestamp directly, unless that record was deleted.
-        for bound in [span.max_timestamp, 0].into_iter().skip(usize::from(target != TimeTarget::Largest)) {
+        for bound in [span.max_timestamp, 0].into_iter().skip(usize::from(target != TimestampLookupTarget::Largest)) {
             let mut offset = remote.start;
             while offset < span.to.min(local_start)
-                && let Some(least) = least_timestamp(target, best, offset).filter(|it| *it <= span.max_timestamp)
+                && let Some(least) = min_timestamp(target, best, offset).filter(|it| *it <= span.max_timestamp)
                 && let query = (RunQuery { id: self.id, offset, since_ms: least.max(bound) })
                 && let Some((_, runs)) = tier.indexes().locate(indexes, query).await?
             {
                 best = self.search_runs(tier.packs(), &runs, remote.start..local_start, target, best).await?;
                 offset = runs.last().map_or(span.to, |run| run.to);
             }
-            if target == TimeTarget::Largest && best.is_some_and(|it| it.timestamp >= bound) {
+            if target == TimestampLookupTarget::Largest && best.is_some_and(|it| it.timestamp >= bound) {
                 return Ok(best);
             }
         }
@@ -219,16 +220,16 @@ impl Partition {
         packs: &Packs,
         runs: &[Run],
         offsets: Range<Offset>,
-        target: TimeTarget,
+        target: TimestampLookupTarget,
         mut best: Option<FoundRecord>,
     ) -> Result<Option<FoundRecord>, TierError> {
         let mut runs: Vec<&Run> = runs.iter().filter(|run| run.from < offsets.end && run.to > offsets.start).collect();
-        if target == TimeTarget::Largest {
+        if target == TimestampLookupTarget::Largest {
             runs.sort_by_key(|run| (std::cmp::Reverse(run.max_timestamp), run.from));
         }
         for run in runs {
-            if let Some(least) = least_timestamp(target, best, run.from).filter(|least| *least <= run.max_timestamp) {
-                best = later_in_time(best, self.search_run(packs, run, offsets.start, target, least).await?);
+            if let Some(least) = min_timestamp(target, best, run.from).filter(|least| *least <= run.max_timestamp) {
+                best = max_by_timestamp(best, self.search_run(packs, run, offsets.start, target, least).await?);
             }
         }
         Ok(best)
@@ -240,49 +241,51 @@ impl Partition {
         packs: &Packs,
         run: &Run,
         start: Offset,
-        target: TimeTarget,
+        target: TimestampLookupTarget,
         least: WallMillis,
     ) -> Result<Option<FoundRecord>, TierError> {
         let head = Arc::new(packs.head(self.id, run).await?);
         let mut blocks: Vec<_> = head.blocks.iter().enumerate().filter(|(_, block)| block.to > start).collect();
-        if target == TimeTarget::Largest {
+        if target == TimestampLookupTarget::Largest {
             blocks.sort_by_key(|(index, block)| (std::cmp::Reverse(block.max_timestamp), *index));
         }
         let mut best: Option<FoundRecord> = None;
         for (index, block) in blocks {
             let is_beaten = |it: FoundRecord| {
-                target != TimeTarget::Largest || (it.timestamp, block.to) > (block.max_timestamp, it.offset)
+                target != TimestampLookupTarget::Largest || (it.timestamp, block.to) > (block.max_timestamp, it.offset)
             };
             if block.max_timestamp < least || best.is_some_and(is_beaten) {
                 continue;
             }
             let batches = packs.block(self.id, run, &head, index).await?;
-            best = later_in_time(best, self.env.blocking(move || search_batches(&batches, start, target)).await);
+            best = max_by_timestamp(best, self.env.blocking(move || search_batches(&batches, start, target)).await);
         }
         Ok(best)
     }
 }
 
 /// The timestamp that a record from `offset` on needs to be better than `best`; `None` if none can be.
-fn least_timestamp(target: TimeTarget, best: Option<FoundRecord>, offset: Offset) -> Option<WallMillis> {
+fn min_timestamp(target: TimestampLookupTarget, best: Option<FoundRecord>, offset: Offset) -> Option<WallMillis> {
     match target {
-        TimeTarget::AtOrAfter(time) => best.is_none().then_some(time),
-        TimeTarget::Largest => Some(best.map_or(0, |it| it.timestamp.saturating_add(i64::from(it.offset < offset)))),
+        TimestampLookupTarget::AtOrAfter(time) => best.is_none().then_some(time),
+        TimestampLookupTarget::Largest => {
+            Some(best.map_or(0, |it| it.timestamp.saturating_add(i64::from(it.offset < offset))))
+        }
     }
 }
 
-fn search_batches(batches: &[bytes::Bytes], start: Offset, target: TimeTarget) -> Option<FoundRecord> {
+fn search_batches(batches: &[bytes::Bytes], start: Offset, target: TimestampLookupTarget) -> Option<FoundRecord> {
     let mut found = batches.iter().filter_map(|batch| {
         let header = BatchHeader::parse(batch).ok()?;
         let (offset, timestamp) = match target {
-            TimeTarget::AtOrAfter(time) if header.max_timestamp < time => None,
-            TimeTarget::AtOrAfter(time) => ottla_records::find_timestamp(batch, time, start).ok()?,
-            TimeTarget::Largest => ottla_records::max_timestamp_record(batch, start).ok()?,
+            TimestampLookupTarget::AtOrAfter(time) if header.max_timestamp < time => None,
+            TimestampLookupTarget::AtOrAfter(time) => ottla_records::find_timestamp(batch, time, start).ok()?,
+            TimestampLookupTarget::Largest => ottla_records::max_timestamp_record(batch, start).ok()?,
         }?;
         (timestamp >= 0).then_some(FoundRecord { offset, timestamp, epoch: header.leader_epoch })
     });
     match target {
-        TimeTarget::AtOrAfter(_) => found.next(),
-        TimeTarget::Largest => found.fold(None, |best, it| later_in_time(best, Some(it))),
+        TimestampLookupTarget::AtOrAfter(_) => found.next(),
+        TimestampLookupTarget::Largest => found.fold(None, |best, it| max_by_timestamp(best, Some(it))),
     }
 }

@@ -16,7 +16,7 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
 use ottla_base::sabotage;
 use ottla_config::TopicSettings;
-use ottla_metadata::tier::{IndexedSpan, MISSING_PACK, RemoteKind, RemoteLog, TierStanding, indexes_of};
+use ottla_metadata::tier::{IndexedSpan, MISSING_PACK, RemoteKind, RemoteLog, TierOwnershipState, indexes_of};
 use ottla_metadata::{ClusterImage, LogChange, TierChange};
 use ottla_storage::log::PartitionLog;
 use ottla_storage::producers::Producers;
@@ -24,7 +24,7 @@ use ottla_storage::retention::{self, Chunk, RetentionSettings};
 
 /// Where the records of a tiered partition are.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct TierFigures {
+pub struct PartitionTierStats {
     pub log_start: Offset,
     pub local_start: Offset,
     /// The first offset that is not uploaded; the log start if there is no run.
@@ -46,7 +46,7 @@ pub fn missing_offsets(partition: &Partition) -> Option<Range<Offset>> {
 
 impl Partition {
     /// Applies this partition's part of the manifest in `image`, unless a newer image was already applied.
-    pub(crate) fn follow_manifest(self: &Arc<Self>, image: &ClusterImage) {
+    pub(crate) fn apply_manifest(self: &Arc<Self>, image: &ClusterImage) {
         let remote = image.tier.tiered(self.id);
         let version = image.index.next_offset;
         let is_tiered = remote.is_some() || self.settings.load().remote_storage_enable;
@@ -57,7 +57,7 @@ impl Partition {
         let start = core.remote().map(|remote| remote.start);
         let held = core.tier.take().filter(|_| is_tiered).unwrap_or_default();
         // Without a bucket, no manifest would ever arrive.
-        let awaits_manifest = self.replication.tier().is_some() && TierStanding::of(image).awaits_manifest();
+        let awaits_manifest = self.replication.tier().is_some() && TierOwnershipState::of(image).awaits_manifest();
         let state = TierState {
             version,
             partition: Arc::downgrade(self),
@@ -74,7 +74,7 @@ impl Partition {
     }
 
     /// `None` unless the partition is tiered.
-    pub fn tier_figures(&self) -> Option<TierFigures> {
+    pub fn tier_figures(&self) -> Option<PartitionTierStats> {
         let core = self.core.lock();
         let state = core.tier.as_ref()?;
         let log = core.log.as_ref()?;
@@ -83,7 +83,7 @@ impl Partition {
         let remote = state.remote.as_ref();
         let is_uploading = local_rules(&self.settings.load()).delete;
         let (lag_bytes, lag_chunks) = if is_uploading { pending(log, tier_end, log.log_end()) } else { (0, 0) };
-        Some(TierFigures {
+        Some(PartitionTierStats {
             log_start,
             local_start: core.durable_start.max(log_start),
             tier_end,
@@ -127,7 +127,7 @@ impl Partition {
         let metadata = &self.replication.tier_access().ok_or(ErrorCode::KafkaStorageError)?.metadata;
         let change = TierChange::Logs(vec![((RemoteKind::Tiered, self.id), epoch, LogChange::Start(before))]);
         let taken = metadata.change_tier(change).await.map_err(|_| ErrorCode::RequestTimedOut)?;
-        self.follow_manifest(&metadata.image());
+        self.apply_manifest(&metadata.image());
         if taken == [true] { Ok(before) } else { Err(ErrorCode::NotLeaderOrFollower) }
     }
 

@@ -114,7 +114,7 @@ impl Partition {
             let before = version(&core)?;
             let log = core.log.as_ref().ok_or(ErrorCode::UnknownTopicOrPartition)?;
             let would_skip = core.missing_offsets().is_some_and(|missing| from < missing.end);
-            if core.moving.is_replacing() || core.lacked_job > 0 || would_skip {
+            if core.moving.is_replacing() || core.missing_job > 0 || would_skip {
                 return Err(ErrorCode::OffsetNotAvailable);
             }
             // These records were deleted meanwhile.

@@ -11,10 +11,10 @@ use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
 
 /// How often a request that waits for the disk checks whether its replica has withdrawn.
-const CHECK_PAUSE: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A flag stored with the causes: the replica had stepped aside when they were last set.
-const STEPPED_ASIDE: u8 = 4;
+const SUSPENDED: u8 = 4;
 
 /// Why a replica withdraws.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -28,27 +28,27 @@ impl Partition {
         let has_resumed = {
             let mut core = self.core.lock();
             let before = core.withdrawals;
-            let was_aside = core.withdrawals & STEPPED_ASIDE != 0;
-            let causes = before & !STEPPED_ASIDE;
+            let was_aside = core.withdrawals & SUSPENDED != 0;
+            let causes = before & !SUSPENDED;
             core.withdrawals = if is_withdrawn { causes | cause as u8 } else { causes & !(cause as u8) };
             // A leader whose ISR has shrunk to itself serves again, although the cause remains.
-            let is_aside = core.steps_aside();
-            core.withdrawals |= if is_aside { STEPPED_ASIDE } else { 0 };
+            let is_aside = core.is_suspended();
+            core.withdrawals |= if is_aside { SUSPENDED } else { 0 };
             if (before == 0) == (core.withdrawals == 0) && was_aside == is_aside {
                 return;
             }
             if is_aside {
-                core.fail_waits(ErrorCode::NotLeaderOrFollower);
+                core.fail_waiters(ErrorCode::NotLeaderOrFollower);
             }
             before != 0 && !is_aside && core.has_other_replicas()
         };
-        self.replication.health.note_withdrawal_change(has_resumed.then_some(self.id));
+        self.replication.health.record_withdrawal_change(has_resumed.then_some(self.id));
     }
 
     /// True if this replica has stepped aside because of a disk fault.
-    pub(crate) fn has_left_disk(&self) -> bool {
+    pub(crate) fn is_suspended_by_disk(&self) -> bool {
         let core = self.core.lock();
-        core.withdrawals & WithdrawalCause::DiskFault as u8 != 0 && core.steps_aside()
+        core.withdrawals & WithdrawalCause::DiskFault as u8 != 0 && core.is_suspended()
     }
 
     /// Runs `read` on a blocking thread. If it hangs, the client is redirected to the next leader.
@@ -56,7 +56,7 @@ impl Partition {
         &self,
         read: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, ErrorCode> {
-        unless_abandoned(&self.env, self.env.blocking(read), || self.has_left_disk()).await
+        unless_abandoned(&self.env, self.env.blocking(read), || self.is_suspended_by_disk()).await
     }
 }
 
@@ -68,7 +68,7 @@ pub(crate) async fn unless_abandoned<T>(
 ) -> Result<T, ErrorCode> {
     let mut read = pin!(read);
     loop {
-        match env.timeout(CHECK_PAUSE, read.as_mut()).await {
+        match env.timeout(CHECK_INTERVAL, read.as_mut()).await {
             Some(outcome) => return Ok(outcome),
             None if is_abandoned() => return Err(ErrorCode::NotLeaderOrFollower),
             None => {}
@@ -78,7 +78,7 @@ pub(crate) async fn unless_abandoned<T>(
 
 impl Core {
     /// True if this replica rejects requests and fetches nothing.
-    pub(super) fn steps_aside(&self) -> bool {
+    pub(super) fn is_suspended(&self) -> bool {
         self.withdrawals != 0 && self.replicas.as_ref().is_none_or(|replicas| replicas.isr().len() > 1)
     }
 

@@ -32,7 +32,7 @@ const COPY_BYTES_MAX: usize = 64 << 20;
 
 /// Why another replica has not provided a range.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum NoCopy {
+pub(super) enum ReplicaCopyError {
     Unreachable,
     Refused(ErrorCode),
     /// Its log ends before the range does.
@@ -41,26 +41,37 @@ pub(super) enum NoCopy {
     Different,
 }
 
-impl NoCopy {
+impl ReplicaCopyError {
     /// True if retrying cannot help.
     pub(super) fn is_final(self) -> bool {
-        matches!(self, NoCopy::Refused(ErrorCode::CorruptMessage | ErrorCode::OffsetOutOfRange) | NoCopy::Incomplete)
+        matches!(
+            self,
+            ReplicaCopyError::Refused(ErrorCode::CorruptMessage | ErrorCode::OffsetOutOfRange)
+                | ReplicaCopyError::Incomplete
+        )
     }
 
     /// True if the replica's log differs from this one, and may still be intact.
-    pub(super) fn has_other_log(self) -> bool {
-        matches!(self, NoCopy::Different | NoCopy::Incomplete | NoCopy::Refused(ErrorCode::OffsetOutOfRange))
+    pub(super) fn has_divergent_log(self) -> bool {
+        matches!(
+            self,
+            ReplicaCopyError::Different
+                | ReplicaCopyError::Incomplete
+                | ReplicaCopyError::Refused(ErrorCode::OffsetOutOfRange)
+        )
     }
 
     pub(super) fn describe(self, broker: BrokerId) -> String {
         match self {
-            NoCopy::Unreachable => format!("broker {broker} is unavailable"),
-            NoCopy::Refused(ErrorCode::CorruptMessage) => format!("the copy on broker {broker} is also damaged"),
-            NoCopy::Refused(ErrorCode::OffsetOutOfRange) | NoCopy::Incomplete => {
+            ReplicaCopyError::Unreachable => format!("broker {broker} is unavailable"),
+            ReplicaCopyError::Refused(ErrorCode::CorruptMessage) => {
+                format!("the copy on broker {broker} is also damaged")
+            }
+            ReplicaCopyError::Refused(ErrorCode::OffsetOutOfRange) | ReplicaCopyError::Incomplete => {
                 format!("the replica on broker {broker} does not have the records needed for the repair")
             }
-            NoCopy::Refused(code) => format!("broker {broker} returned {}", code.name()),
-            NoCopy::Different => {
+            ReplicaCopyError::Refused(code) => format!("broker {broker} returned {}", code.name()),
+            ReplicaCopyError::Different => {
                 format!("the copy on broker {broker} has batches that do not match this replica's log")
             }
         }
@@ -68,16 +79,16 @@ impl NoCopy {
 }
 
 /// The connections of one round of repairs. A broker that fails to respond is not contacted again in that round.
-pub(super) struct OtherReplicas(pub Mutex<BTreeMap<BrokerId, Peer>>);
+pub(super) struct RepairPeers(pub Mutex<BTreeMap<BrokerId, Peer>>);
 
-impl OtherReplicas {
+impl RepairPeers {
     /// Prepares a connection to every registered broker but `node`.
     pub(super) fn connect(connector: &Connector, image: &ClusterImage, config: &Config, node: BrokerId) -> Self {
         let listener = config.inter_broker_listener();
         let client_id = format!("broker-{node}-repair");
         let peer = |id| Some((id, connector.peer(address(image, id, &listener)?, &client_id)));
         let others = image.brokers.iter().filter(|broker| broker.id != node);
-        OtherReplicas(others.filter_map(|broker| peer(broker.id)).collect::<BTreeMap<_, _>>().into())
+        RepairPeers(others.filter_map(|broker| peer(broker.id)).collect::<BTreeMap<_, _>>().into())
     }
 
     /// The batches that continue this log on the replica at `at.leader`, and that replica's high watermark. No batches
@@ -86,7 +97,7 @@ impl OtherReplicas {
         &self,
         id: TopicIdPartition,
         at: &FetchPosition,
-    ) -> Result<(Bytes, Offset), NoCopy> {
+    ) -> Result<(Bytes, Offset), ReplicaCopyError> {
         let data = self.call(at.leader, &request(id, at.from, at.last_epoch).with_max_wait_ms(0)).await?;
         Ok((data.records.unwrap_or_default(), data.high_watermark))
     }
@@ -97,19 +108,19 @@ impl OtherReplicas {
         broker: BrokerId,
         id: TopicIdPartition,
         offsets: Range<Offset>,
-    ) -> Result<Vec<Bytes>, NoCopy> {
+    ) -> Result<Vec<Bytes>, ReplicaCopyError> {
         let mut copy = Vec::new();
         let mut bytes = 0;
         let mut next = offsets.start;
         while next < offsets.end {
             let (batches, _) = self.fetch(broker, id, next).await?;
-            next = batches.last().ok_or(NoCopy::Incomplete)?.0.end;
+            next = batches.last().ok_or(ReplicaCopyError::Incomplete)?.0.end;
             for (_, batch) in batches.into_iter().filter(|(batch, _)| batch.start < offsets.end) {
                 bytes += batch.len();
                 copy.push(batch);
             }
             if bytes > COPY_BYTES_MAX {
-                return Err(NoCopy::Different);
+                return Err(ReplicaCopyError::Different);
             }
         }
         Ok(copy)
@@ -117,7 +128,7 @@ impl OtherReplicas {
 
     /// Checks whether `broker` can read all of its committed records from `next` on, advancing `next` as it goes.
     /// Returns `None` if the check is unfinished when `may_continue` returns false.
-    pub(super) async fn read_on(
+    pub(super) async fn continue_reading(
         &self,
         broker: BrokerId,
         id: TopicIdPartition,
@@ -142,24 +153,24 @@ impl OtherReplicas {
         broker: BrokerId,
         id: TopicIdPartition,
         from: Offset,
-    ) -> Result<(Vec<(Range<Offset>, Bytes)>, Offset), NoCopy> {
+    ) -> Result<(Vec<(Range<Offset>, Bytes)>, Offset), ReplicaCopyError> {
         let data = self.call(broker, &request(id, from, -1)).await?;
         let batches = ottla_records::batches(data.records.unwrap_or_default()).map_while(Result::ok);
         let batches = batches.map(|(header, batch)| (header.base_offset..header.next_offset(), batch));
         Ok((batches.filter(|(offsets, _)| offsets.end > from).collect(), data.high_watermark))
     }
 
-    async fn call(&self, broker: BrokerId, request: &FetchRequest) -> Result<PartitionData, NoCopy> {
-        let peer = self.0.lock().get(&broker).cloned().ok_or(NoCopy::Unreachable)?;
+    async fn call(&self, broker: BrokerId, request: &FetchRequest) -> Result<PartitionData, ReplicaCopyError> {
+        let peer = self.0.lock().get(&broker).cloned().ok_or(ReplicaCopyError::Unreachable)?;
         let response = peer.call(VERSION, request, TIMEOUT).await.map_err(|failed| {
             tracing::debug!(%broker, %failed, "repair fetch failed");
             self.0.lock().remove(&broker);
-            NoCopy::Unreachable
+            ReplicaCopyError::Unreachable
         })?;
         let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
-        let data = data.ok_or(NoCopy::Refused(ErrorCode::from_code(response.error_code)))?;
+        let data = data.ok_or(ReplicaCopyError::Refused(ErrorCode::from_code(response.error_code)))?;
         if data.error_code != 0 {
-            return Err(NoCopy::Refused(ErrorCode::from_code(data.error_code)));
+            return Err(ReplicaCopyError::Refused(ErrorCode::from_code(data.error_code)));
         }
         Ok(data)
     }

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 
-use super::REPLICAS_AT_ONCE;
-use super::copies::{NoCopy, OtherReplicas};
+use super::CONCURRENT_REPLICAS;
+use super::copies::{RepairPeers, ReplicaCopyError};
 use crate::partition::Partition;
 use crate::partition::following::FetchedRecords;
 use crate::registry::Partitions;
@@ -19,7 +19,7 @@ use ottla_base::ids::{BrokerId, KafkaUuid, LeaderEpoch};
 use ottla_config::Config;
 use ottla_metadata::{ClusterImage, Metadata};
 use ottla_peer::Connector;
-use ottla_storage::dirs::DirCare;
+use ottla_storage::dirs::DirMaintenance;
 
 /// How long the other replicas may take to respond. After a power failure, they are starting too.
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(15);
@@ -42,18 +42,19 @@ pub(crate) async fn complete_logs(
     config: &Config,
 ) {
     let env = connector.env();
-    let damaged: Vec<_> = partitions.log_dirs().online().filter(|it| DirCare(it).has_lost_write()).cloned().collect();
+    let damaged: Vec<_> =
+        partitions.log_dirs().online().filter(|it| DirMaintenance(it).has_lost_write()).cloned().collect();
     if damaged.is_empty() {
         return;
     }
-    let connect = || OtherReplicas::connect(connector, &metadata.image(), config, partitions.node());
+    let connect = || RepairPeers::connect(connector, &metadata.image(), config, partitions.node());
     let directories: Vec<_> = damaged.iter().map(|directory| directory.id).collect();
     let mut searches = searches(partitions, &metadata.image(), &directories);
     let deadline = env.now() + REPLICA_TIMEOUT;
     loop {
         let others = connect();
         let round: Vec<_> = searches.into_iter().map(|search| search.query(&others)).collect();
-        searches = stream::iter(round).buffered(REPLICAS_AT_ONCE).collect().await;
+        searches = stream::iter(round).buffered(CONCURRENT_REPLICAS).collect().await;
         let Some(unfinished) = searches.iter().find(|search| !search.pending.is_empty()) else { break };
         if env.now() >= deadline {
             tracing::warn!(
@@ -66,8 +67,9 @@ pub(crate) async fn complete_logs(
     }
     let others = connect();
     let copies: Vec<_> = searches.into_iter().map(|search| search.copy(&others)).collect();
-    stream::iter(copies).buffer_unordered(REPLICAS_AT_ONCE).count().await;
-    env.priority_blocking(move || damaged.iter().for_each(|directory| DirCare(directory).forget_lost_write())).await;
+    stream::iter(copies).buffer_unordered(CONCURRENT_REPLICAS).count().await;
+    env.priority_blocking(move || damaged.iter().for_each(|directory| DirMaintenance(directory).forget_lost_write()))
+        .await;
 }
 
 fn searches(partitions: &Partitions, image: &ClusterImage, damaged: &[KafkaUuid]) -> Vec<LogEndSearch> {
@@ -82,7 +84,7 @@ fn searches(partitions: &Partitions, image: &ClusterImage, damaged: &[KafkaUuid]
 }
 
 impl LogEndSearch {
-    async fn query(mut self, others: &OtherReplicas) -> LogEndSearch {
+    async fn query(mut self, others: &RepairPeers) -> LogEndSearch {
         for broker in std::mem::take(&mut self.pending) {
             let Some(at) = self.partition.position_without_leader(broker) else { continue };
             match others.continuation(self.partition.id(), &at).await {
@@ -90,14 +92,14 @@ impl LogEndSearch {
                     let next = ottla_records::batches(batches).map_while(Result::ok).next();
                     self.longer.extend(next.map(|(header, _)| (header.leader_epoch, broker)));
                 }
-                Err(NoCopy::Refused(ErrorCode::OffsetOutOfRange | ErrorCode::CorruptMessage)) => {}
+                Err(ReplicaCopyError::Refused(ErrorCode::OffsetOutOfRange | ErrorCode::CorruptMessage)) => {}
                 Err(_) => self.pending.push(broker),
             }
         }
         self
     }
 
-    async fn copy(mut self, others: &OtherReplicas) {
+    async fn copy(mut self, others: &RepairPeers) {
         self.longer.sort_unstable();
         for (_, broker) in self.longer.into_iter().rev() {
             if let Err(reason) = copy_log_end(&self.partition, broker, others).await {
@@ -108,12 +110,12 @@ impl LogEndSearch {
 }
 
 /// Appends the records that `broker` has beyond the log end.
-async fn copy_log_end(partition: &Arc<Partition>, broker: BrokerId, others: &OtherReplicas) -> Result<(), String> {
+async fn copy_log_end(partition: &Arc<Partition>, broker: BrokerId, others: &RepairPeers) -> Result<(), String> {
     let mut previous = None;
     while let Some(at) = partition.position_without_leader(broker).filter(|at| previous < Some(at.from)) {
         let response = others.continuation(partition.id(), &at).await;
         let (batches, high_watermark) = match response {
-            Err(NoCopy::Refused(ErrorCode::OffsetOutOfRange)) => break,
+            Err(ReplicaCopyError::Refused(ErrorCode::OffsetOutOfRange)) => break,
             other => other.map_err(|why| why.describe(broker))?,
         };
         if previous.replace(at.from).is_none() && !batches.is_empty() {

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::copies::OtherReplicas;
+use super::copies::RepairPeers;
 use super::job::{RepairJob, describe_offsets};
 use crate::disk_health::SkipOutcome;
 use crate::partition::repairing::LogRepair;
@@ -13,14 +13,14 @@ use ottla_records::BatchHeader;
 use ottla_storage::log::repairing::DamagedExtent;
 
 /// Skips what is left of every damaged extent. Only a leader does this; its followers then repair themselves from it.
-pub(super) async fn skip_all(job: &mut RepairJob, brokers: &[BrokerId], others: &OtherReplicas) -> SkipOutcome {
+pub(super) async fn skip_all(job: &mut RepairJob, brokers: &[BrokerId], others: &RepairPeers) -> SkipOutcome {
     let partition = job.repair.partition.clone();
     if partition.leader_epoch().is_none() && !job.unreadable().is_empty() {
         return Err("this broker is no longer the partition leader. Run the command again".into());
     }
     for part in &mut job.extents {
         for &broker in brokers {
-            rescue_ends(&job.repair, part, broker, others).await?;
+            repair_extent_ends(&job.repair, part, broker, others).await?;
         }
     }
     let skipped = job.unreadable();
@@ -39,11 +39,11 @@ pub(super) async fn skip_all(job: &mut RepairJob, brokers: &[BrokerId], others: 
 
 /// Repairs the end and the beginning of an extent, as far as `broker` can read them. The damage on that broker may be
 /// narrower.
-async fn rescue_ends(
+async fn repair_extent_ends(
     repair: &LogRepair,
     (extent, live): &mut (DamagedExtent, Range<Offset>),
     broker: BrokerId,
-    others: &OtherReplicas,
+    others: &RepairPeers,
 ) -> Result<(), String> {
     for is_end in [true, false] {
         // A binary search for the longest readable part. It begins with one offset, which usually fails.

@@ -65,14 +65,14 @@ impl LeaderState {
         self.replicas.check_fetch(&fetch, true)?;
         self.replicas.note_fetch(&fetch, self.end, self.now_ms);
         let rules = IsrRules { now_ms: self.now_ms, active: &self.active, lag_ms_max: LAG, min_isr: self.min_isr };
-        let proposed = self.replicas.propose_joining(BrokerId(id), self.high_watermark, &rules);
+        let proposed = self.replicas.propose_expand(BrokerId(id), self.high_watermark, &rules);
         self.update_high_watermark();
         Ok(proposed)
     }
 
     fn expire(&mut self) -> Vec<i32> {
         let rules = IsrRules { now_ms: self.now_ms, active: &self.active, lag_ms_max: LAG, min_isr: self.min_isr };
-        self.replicas.propose_leaving(self.end, &rules).into_iter().map(|id| id.0).collect()
+        self.replicas.propose_shrink(self.end, &rules).into_iter().map(|id| id.0).collect()
     }
 
     fn respond(&mut self, response: Result<&[i32], ErrorCode>) -> ProposalOutcome {
@@ -303,7 +303,7 @@ impl LeaderState {
     /// The followers that would leave the ISR now.
     fn lagging(&self) -> Vec<BrokerId> {
         let rules = IsrRules { now_ms: self.now_ms, active: &self.active, lag_ms_max: LAG, min_isr: self.min_isr };
-        self.replicas.clone().propose_leaving(self.end, &rules)
+        self.replicas.clone().propose_shrink(self.end, &rules)
     }
 
     fn fetch_ahead(&mut self, id: i32, offset: Offset, log_end: Offset) -> FollowerFetch {
@@ -332,9 +332,9 @@ fn a_follower_that_fetches_while_it_syncs_is_judged_by_its_disk() {
 fn a_fetch_that_is_noted_late_does_not_undo_the_report_of_a_sync() {
     let mut leader = LeaderState::new(&[1, 2], 10);
     let fetch = leader.fetch_ahead(2, 5, 10);
-    leader.replicas.note_sync(&FollowerFetch { offset: 10, broker_epoch: 19, ..fetch }, 10, 1000);
-    assert!(!leader.replicas.is_level(BrokerId(2), 10), "the report of an earlier registration");
-    leader.replicas.note_sync(&FollowerFetch { offset: 10, ..fetch }, 10, 1000);
+    leader.replicas.record_sync(&FollowerFetch { offset: 10, broker_epoch: 19, ..fetch }, 10, 1000);
+    assert!(!leader.replicas.is_at_log_end(BrokerId(2), 10), "the report of an earlier registration");
+    leader.replicas.record_sync(&FollowerFetch { offset: 10, ..fetch }, 10, 1000);
     leader.fetch_ahead(2, 5, 10);
     assert_eq!(leader.high_watermark, 10);
 }

@@ -39,7 +39,7 @@ pub(super) struct BackoffState {
 }
 
 impl ShareBackoff {
-    pub(super) fn is_on(self) -> bool {
+    pub(super) fn is_enabled(self) -> bool {
         self.first_ms > 0
     }
 

@@ -17,8 +17,8 @@ pub use backoff::{BackoffWaits, ShareBackoff};
 pub use ottla_base::delivery::{DeliveryBatch, DeliveryState};
 pub use ottla_base::spans::Spans;
 pub use requests::{
-    AcknowledgeType, Acknowledgement, AcquireRequest, Acquired, AcquiredRange, DeadLetters, DeliveryLimits,
-    GiveUpReason, LogBatch, NextRead,
+    AcknowledgeType, Acknowledgement, AcquireRequest, Acquired, AcquiredRange, DeadLetterRange, DeliveryLimits,
+    LogBatch, NextRead, ShareDiscardReason,
 };
-pub use share_partition::{ChangeId, DeliveryChanges, DeliveryEvents, DeliveryFigures, SharePartition};
+pub use share_partition::{ChangeId, DeliveryChanges, DeliveryEvents, SharePartition, SharePartitionMetrics};
 pub use traffic::count_share_fetch;

@@ -21,7 +21,7 @@ pub struct DeliveryLimits {
 
 /// Why records are discarded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum GiveUpReason {
+pub enum ShareDiscardReason {
     /// A consumer has rejected them.
     Rejected,
     /// They reached the group's delivery limit.
@@ -30,18 +30,18 @@ pub enum GiveUpReason {
 
 /// Consecutive records that are discarded, and not yet copied to the dead-letter topic.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct DeadLetters {
+pub struct DeadLetterRange {
     pub first: Offset,
     pub last: Offset,
     pub count: i16,
     /// `None` if only an earlier leader knew the reason.
-    pub reason: Option<GiveUpReason>,
+    pub reason: Option<ShareDiscardReason>,
 }
 
 impl DeliveryLimits {
     /// The maximum number of records per response, for records that were delivered `count` times, initially in a group
-    /// of `together`; `None` for as many as fit. One of them may be what makes the consumers fail, so fewer are
-    /// delivered together each time, and the last attempt delivers a single record.
+    /// of `together`; `None` for as many as fit. One of them may be what makes the consumers fail, so fewer
+    /// are delivered together each time, and the last attempt delivers a single record.
     pub(super) fn suspects_max(&self, count: i16, together: i64) -> Option<i64> {
         let count = i64::from(count);
         let limit = i64::from(self.deliveries_max);

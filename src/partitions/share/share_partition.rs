@@ -21,8 +21,8 @@ use std::sync::Arc;
 
 use super::backoff::{BackoffState, BackoffWaits, FINISHED_COUNT, ShareBackoff, WAITING_MAX};
 use super::requests::{
-    AcknowledgeType, Acknowledgement, AcquireRequest, Acquired, AcquiredRange, DeadLetters, DeliveryLimits,
-    GiveUpReason, NextRead,
+    AcknowledgeType, Acknowledgement, AcquireRequest, Acquired, AcquiredRange, DeadLetterRange, DeliveryLimits,
+    NextRead, ShareDiscardReason,
 };
 use ottla_base::delivery::{DeliveryBatch, DeliveryState};
 use ottla_base::error::ErrorCode;
@@ -35,19 +35,19 @@ pub type ChangeId = u64;
 
 /// The state of a range of consecutive records.
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct Tracked {
+struct InFlightRecordState {
     state: DeliveryState,
     /// The delivery count.
     count: i16,
     /// The number of records in their first delivery, including themselves.
-    together: i64,
+    first_delivery_size: i64,
     lock: Option<RecordLock>,
     /// The state that they enter once this change is written. Until then, nothing else happens to them.
     next: Option<(ChangeId, DeliveryState)>,
     /// How many writes had begun when the state changed; `None` once it is written.
     unwritten: Option<u64>,
     /// Why they are discarded, if they are or will be.
-    reason: Option<GiveUpReason>,
+    reason: Option<ShareDiscardReason>,
     /// They are available, but are not delivered before this time.
     waits_until_ms: Option<u64>,
 }
@@ -77,7 +77,7 @@ pub struct DeliveryChanges {
 
 /// The metrics of a share partition. Counters start when it is loaded.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub struct DeliveryFigures {
+pub struct SharePartitionMetrics {
     /// In-flight records: from the first that is not finished to the last that was delivered.
     pub under_way: i64,
     /// Records that consumers currently hold.
@@ -107,7 +107,7 @@ pub struct DeliveryEvents {
 #[derive(Clone, Debug)]
 pub struct SharePartition {
     /// Every offset of `start..end`.
-    records: Spans<Tracked>,
+    records: Spans<InFlightRecordState>,
     start: Offset,
     end: Offset,
     /// No record before this offset is available.
@@ -121,7 +121,7 @@ pub struct SharePartition {
     writing: Option<(ChangeId, Offset)>,
     written_start: Offset,
     /// The counters. The gauges are computed on demand.
-    counts: DeliveryFigures,
+    counts: SharePartitionMetrics,
     events: DeliveryEvents,
     backoff: BackoffState,
 }
@@ -137,13 +137,17 @@ impl SharePartition {
             if batch.first < end || batch.last < batch.first {
                 return None;
             }
-            records.set(end, batch.first - 1, &Tracked::new(DeliveryState::Available, 0));
+            records.set(end, batch.first - 1, &InFlightRecordState::new(DeliveryState::Available, 0));
             let state = match batch.state {
                 DeliveryState::Acquired => DeliveryState::Available,
                 state => state,
             };
-            let together = batch.last - batch.first + 1;
-            records.set(batch.first, batch.last, &Tracked { together, ..Tracked::new(state, batch.count) });
+            let first_delivery_size = batch.last - batch.first + 1;
+            records.set(
+                batch.first,
+                batch.last,
+                &InFlightRecordState { first_delivery_size, ..InFlightRecordState::new(state, batch.count) },
+            );
             end = batch.last + 1;
         }
         let mut loaded = SharePartition {
@@ -156,11 +160,11 @@ impl SharePartition {
             writes: 0,
             writing: None,
             written_start,
-            counts: DeliveryFigures::default(),
+            counts: SharePartitionMetrics::default(),
             events: DeliveryEvents::default(),
             backoff: BackoffState::default(),
         };
-        loaded.move_start();
+        loaded.advance_start();
         Some(loaded)
     }
 
@@ -170,10 +174,10 @@ impl SharePartition {
     }
 
     /// The current metric values.
-    pub fn figures(&self) -> DeliveryFigures {
+    pub fn figures(&self) -> SharePartitionMetrics {
         let held = self.records.iter().filter(|(_, _, known)| known.lock.is_some());
         let locked = held.map(|(first, last, _)| last - first + 1).sum();
-        DeliveryFigures { under_way: self.end - self.start, locked, ..self.counts }
+        SharePartitionMetrics { under_way: self.end - self.start, locked, ..self.counts }
     }
 
     /// Where to read records for the next consumer; `None` if there are none, or too many are in flight.
@@ -210,9 +214,11 @@ impl SharePartition {
             }
         }
         acquired.has_more &= acquired.suspects_left.is_none();
-        let together = self.end - end_before;
-        self.records.change(end_before, self.end - 1, |known| Some(Tracked { together, ..known?.clone() }));
-        self.move_start();
+        let first_delivery_size = self.end - end_before;
+        self.records.change(end_before, self.end - 1, |known| {
+            Some(InFlightRecordState { first_delivery_size, ..known?.clone() })
+        });
+        self.advance_start();
         acquired
     }
 
@@ -226,17 +232,18 @@ impl SharePartition {
         acquired: &mut Acquired,
     ) {
         let known = self.records.within(first, last.min(self.end - 1)).filter(|(_, _, known)| known.is_free());
-        let mut parts: Vec<_> = known.map(|(first, last, known)| (first, last, known.count, known.together)).collect();
+        let mut parts: Vec<_> =
+            known.map(|(first, last, known)| (first, last, known.count, known.first_delivery_size)).collect();
         if self.has_room(requested.read.until, limits) && (first..=last).contains(&self.end) {
             parts.push((self.end, last, 0, 0));
         }
         let records =
             |acquired: &Acquired| acquired.ranges.iter().map(|range| range.last - range.first + 1).sum::<i64>();
-        for (first, last, count, together) in parts {
+        for (first, last, count, first_delivery_size) in parts {
             let left = requested.records_max - records(acquired);
             // Records that may make the consumer fail are delivered separately from others. The higher their delivery
             // count, the fewer of them are delivered together.
-            let most = match limits.suspects_max(count, together) {
+            let most = match limits.suspects_max(count, first_delivery_size) {
                 Some(most) if acquired.ranges.is_empty() => *acquired.suspects_left.insert(most),
                 Some(1) => 0,
                 Some(_) => acquired.suspects_left.unwrap_or(0),
@@ -263,9 +270,13 @@ impl SharePartition {
     fn lock(&mut self, InclusiveOffsets { first, last }: InclusiveOffsets, member: &Arc<str>, until_ms: u64) {
         let lock = Some(RecordLock { member: member.clone(), until_ms });
         self.records.change(first, last, |known| {
-            let (before, together) = known.map_or((0, 0), |known| (known.count, known.together));
+            let (before, first_delivery_size) = known.map_or((0, 0), |known| (known.count, known.first_delivery_size));
             let count = if sabotage::on(sabotage::DeliveriesUncounted) { 1 } else { before.saturating_add(1) };
-            Some(Tracked { together, lock: lock.clone(), ..Tracked::new(DeliveryState::Acquired, count) })
+            Some(InFlightRecordState {
+                first_delivery_size,
+                lock: lock.clone(),
+                ..InFlightRecordState::new(DeliveryState::Acquired, count)
+            })
         });
         self.end = self.end.max(last + 1);
         self.counts.delivered += last - first + 1;
@@ -284,7 +295,8 @@ impl SharePartition {
             return;
         }
         let unwritten = Some(self.writes);
-        let archived = |count| Tracked { unwritten, ..Tracked::new(DeliveryState::Archived, count) };
+        let archived =
+            |count| InFlightRecordState { unwritten, ..InFlightRecordState::new(DeliveryState::Archived, count) };
         self.records.change(first, last, |known| match known {
             None => Some(archived(0)),
             Some(known) if known.is_free() => Some(archived(known.count)),
@@ -323,8 +335,10 @@ impl SharePartition {
                 let (next, reason) = match says {
                     AcknowledgeType::Accept => (DeliveryState::Acknowledged, None),
                     AcknowledgeType::Gap => (DeliveryState::Archived, None),
-                    AcknowledgeType::Reject => (limits.state_given_up(), Some(GiveUpReason::Rejected)),
-                    AcknowledgeType::Release => (known.state_when_free(limits), Some(GiveUpReason::DeliveredTooOften)),
+                    AcknowledgeType::Reject => (limits.state_on_discard(), Some(ShareDiscardReason::Rejected)),
+                    AcknowledgeType::Release => {
+                        (known.state_on_release(limits), Some(ShareDiscardReason::DeliveredTooOften))
+                    }
                     AcknowledgeType::Renew => {
                         known.lock.as_mut()?.until_ms = now_ms.saturating_add(limits.lock_ms);
                         return Some(known);
@@ -348,7 +362,7 @@ impl SharePartition {
 
     /// Releases the records whose lock or back-off has expired. Returns true if there are any.
     pub fn expire(&mut self, limits: &DeliveryLimits, now_ms: u64) -> bool {
-        let has_waited = self.end_waits(now_ms);
+        let has_waited = self.expire_backoffs(now_ms);
         if now_ms < self.locked_until_ms {
             return has_waited;
         }
@@ -369,7 +383,7 @@ impl SharePartition {
     /// Releases records, and returns how many became available or were discarded. If `waits_from_ms` is given, their
     /// back-off begins then.
     fn free(&mut self, limits: &DeliveryLimits, waits_from_ms: Option<u64>, ends: impl Fn(&RecordLock) -> bool) -> i64 {
-        let is_freed = |known: &Tracked| known.next.is_none() && known.lock.as_ref().is_some_and(&ends);
+        let is_freed = |known: &InFlightRecordState| known.next.is_none() && known.lock.as_ref().is_some_and(&ends);
         let freed = self.ranges(is_freed);
         let unwritten = Some(self.writes);
         let mut count = 0;
@@ -378,10 +392,13 @@ impl SharePartition {
             let mut is_free = true;
             self.records.change(first, last, |known| {
                 let known = known?;
-                let freed = known.with(known.state_when_free(limits));
+                let freed = known.with(known.state_on_release(limits));
                 is_free = freed.is_free();
                 let freed = backoff.delay(freed, waits_from_ms);
-                Some(Tracked { unwritten, ..freed.because(Some(GiveUpReason::DeliveredTooOften)) })
+                Some(InFlightRecordState {
+                    unwritten,
+                    ..freed.with_reason(Some(ShareDiscardReason::DeliveredTooOften))
+                })
             });
             count += last - first + 1;
             let discarded = if is_free { 0 } else { last - first + 1 };
@@ -389,7 +406,7 @@ impl SharePartition {
             self.events.discarded += discarded;
             self.available_from = self.available_from.min(first);
         }
-        self.move_start();
+        self.advance_start();
         count
     }
 
@@ -409,7 +426,7 @@ impl SharePartition {
             }
             complete += if state.is_final() { last - first + 1 } else { 0 };
             if known.next.is_some() || known.unwritten.is_some() {
-                let is_merged = state.is_final() && self.backoff.rule.is_on();
+                let is_merged = state.is_final() && self.backoff.rule.is_enabled();
                 let (state, count) =
                     if is_merged { (DeliveryState::Acknowledged, FINISHED_COUNT) } else { (state, known.count) };
                 changes.push(DeliveryBatch { first, last, state, count });
@@ -442,15 +459,15 @@ impl SharePartition {
                 Some(match known.next {
                     Some((_, state)) if has_succeeded => {
                         given_up = known.reason.filter(|_| state != DeliveryState::Available);
-                        backoff.delay(known.with(state).because(known.reason), Some(now_ms))
+                        backoff.delay(known.with(state).with_reason(known.reason), Some(now_ms))
                     }
-                    _ => Tracked { next: None, ..known.clone() },
+                    _ => InFlightRecordState { next: None, ..known.clone() },
                 })
             });
             self.counts.given_up += if given_up.is_some() { last - first + 1 } else { 0 };
             match given_up {
-                Some(GiveUpReason::DeliveredTooOften) => self.events.discarded += last - first + 1,
-                Some(GiveUpReason::Rejected) => self.events.rejected += last - first + 1,
+                Some(ShareDiscardReason::DeliveredTooOften) => self.events.discarded += last - first + 1,
+                Some(ShareDiscardReason::Rejected) => self.events.rejected += last - first + 1,
                 None => {}
             }
             self.available_from = self.available_from.min(first);
@@ -458,39 +475,43 @@ impl SharePartition {
         if has_succeeded {
             let writes = self.writes;
             for (first, last) in self.ranges(|known| known.unwritten.is_some_and(|before| before < writes)) {
-                self.records.change(first, last, |known| Some(Tracked { unwritten: None, ..known?.clone() }));
+                self.records
+                    .change(first, last, |known| Some(InFlightRecordState { unwritten: None, ..known?.clone() }));
             }
             self.written_start = self.written_start.max(start);
         } else {
             self.locked_until_ms = 0;
             self.expire(limits, now_ms);
         }
-        self.move_start();
+        self.advance_start();
         change
     }
 
     /// The records to copy to the dead-letter topic: those that the share coordinator has stored as discarded.
-    pub fn dead_letters(&self) -> Vec<DeadLetters> {
-        let are_dead = |known: &Tracked| known.state == DeliveryState::Archiving && known.unwritten.is_none();
+    pub fn dead_letters(&self) -> Vec<DeadLetterRange> {
+        let are_dead =
+            |known: &InFlightRecordState| known.state == DeliveryState::Archiving && known.unwritten.is_none();
         let dead = self.records.iter().filter(|(_, _, known)| are_dead(known));
-        dead.map(|(first, last, known)| DeadLetters { first, last, count: known.count, reason: known.reason }).collect()
+        dead.map(|(first, last, known)| DeadLetterRange { first, last, count: known.count, reason: known.reason })
+            .collect()
     }
 
     /// Archives these dead-letter records, once they have been copied or cannot be copied.
-    pub fn bury(&mut self, letters: &[DeadLetters]) {
+    pub fn bury(&mut self, letters: &[DeadLetterRange]) {
         let unwritten = Some(self.writes);
-        for DeadLetters { first, last, .. } in letters {
+        for DeadLetterRange { first, last, .. } in letters {
             self.records.change(*first, *last, |known| {
                 let known = known?;
                 Some(match known.state {
-                    DeliveryState::Archiving => {
-                        Tracked { unwritten, ..Tracked::new(DeliveryState::Archived, known.count) }
-                    }
+                    DeliveryState::Archiving => InFlightRecordState {
+                        unwritten,
+                        ..InFlightRecordState::new(DeliveryState::Archived, known.count)
+                    },
                     _ => known.clone(),
                 })
             });
         }
-        self.move_start();
+        self.advance_start();
     }
 
     /// The log now starts at `log_start`: earlier records count as finished.
@@ -499,13 +520,13 @@ impl SharePartition {
             self.records.cut_before(log_start);
             self.start = log_start;
             self.end = self.end.max(log_start);
-            self.move_start();
+            self.advance_start();
         }
     }
 
     /// Advances the start offset past finished records.
-    fn move_start(&mut self) {
-        let is_done = |known: &Tracked| known.state.is_final();
+    fn advance_start(&mut self) {
+        let is_done = |known: &InFlightRecordState| known.state.is_final();
         let done = self.records.iter().take_while(|(_, _, known)| is_done(known)).last();
         if let Some(start) = done.map(|(_, last, _)| last + 1) {
             self.records.cut_before(start);
@@ -515,7 +536,7 @@ impl SharePartition {
         self.count_waiting();
     }
 
-    fn ranges(&self, wanted: impl Fn(&Tracked) -> bool) -> Vec<(Offset, Offset)> {
+    fn ranges(&self, wanted: impl Fn(&InFlightRecordState) -> bool) -> Vec<(Offset, Offset)> {
         let wanted = self.records.iter().filter(|(_, _, known)| wanted(known));
         wanted.map(|(first, last, _)| (first, last)).collect()
     }
@@ -528,12 +549,12 @@ impl DeliveryEvents {
     }
 }
 
-impl Tracked {
-    fn new(state: DeliveryState, count: i16) -> Tracked {
-        Tracked {
+impl InFlightRecordState {
+    fn new(state: DeliveryState, count: i16) -> InFlightRecordState {
+        InFlightRecordState {
             state,
             count,
-            together: 0,
+            first_delivery_size: 0,
             lock: None,
             next: None,
             unwritten: None,
@@ -543,14 +564,17 @@ impl Tracked {
     }
 
     /// The same records in another state, with no lock or pending change.
-    fn with(&self, state: DeliveryState) -> Tracked {
-        Tracked { together: self.together, ..Tracked::new(state, self.count) }
+    fn with(&self, state: DeliveryState) -> InFlightRecordState {
+        InFlightRecordState {
+            first_delivery_size: self.first_delivery_size,
+            ..InFlightRecordState::new(state, self.count)
+        }
     }
 
     /// Sets the reason, which is kept only while a dead-letter copy is still to be made.
-    fn because(self, reason: Option<GiveUpReason>) -> Tracked {
+    fn with_reason(self, reason: Option<ShareDiscardReason>) -> InFlightRecordState {
         let reason = reason.filter(|_| self.state == DeliveryState::Archiving);
-        Tracked { reason, ..self }
+        InFlightRecordState { reason, ..self }
     }
 
     fn is_free(&self) -> bool {
@@ -562,13 +586,13 @@ impl Tracked {
     }
 
     /// The state that a record enters when its consumer releases it.
-    fn state_when_free(&self, limits: &DeliveryLimits) -> DeliveryState {
-        if self.count < limits.deliveries_max { DeliveryState::Available } else { limits.state_given_up() }
+    fn state_on_release(&self, limits: &DeliveryLimits) -> DeliveryState {
+        if self.count < limits.deliveries_max { DeliveryState::Available } else { limits.state_on_discard() }
     }
 }
 
 impl DeliveryLimits {
-    fn state_given_up(&self) -> DeliveryState {
+    fn state_on_discard(&self) -> DeliveryState {
         if self.has_dead_letters { DeliveryState::Archiving } else { DeliveryState::Archived }
     }
 }
@@ -604,7 +628,7 @@ impl ShareBackoff {
         for (first, last) in partition.ranges(|known| known.is_free() && known.count > 0) {
             partition.records.change(first, last, |known| Some(self.delay(known?.clone(), Some(now_ms))));
         }
-        partition.move_start();
+        partition.advance_start();
     }
 
     /// Like [`ShareBackoff::begin`], for a share partition that this leader has served before. Only the records in
@@ -615,16 +639,18 @@ impl ShareBackoff {
             partition.records.change(first, last, |known| {
                 let known = known?;
                 let waits_until_ms = (known.is_free() && known.count > 0).then_some(until_ms);
-                Some(Tracked { waits_until_ms, ..known.clone() })
+                Some(InFlightRecordState { waits_until_ms, ..known.clone() })
             });
         }
-        partition.move_start();
+        partition.advance_start();
     }
 
     /// The waits to resume when a share partition is loaded again. `None` if no record would begin a wait then.
     pub fn waits(partition: &SharePartition) -> Option<BackoffWaits> {
-        let is_retried = |known: &Tracked| known.waits_until_ms.is_some() || (known.is_free() && known.count > 0);
-        let has_retries = partition.backoff.rule.is_on() && partition.records.iter().any(|(.., it)| is_retried(it));
+        let is_retried =
+            |known: &InFlightRecordState| known.waits_until_ms.is_some() || (known.is_free() && known.count > 0);
+        let has_retries =
+            partition.backoff.rule.is_enabled() && partition.records.iter().any(|(.., it)| is_retried(it));
         let waits = partition.records.iter().filter_map(|(first, last, it)| Some((first, last, it.waits_until_ms?)));
         has_retries.then(|| BackoffWaits(waits.collect()))
     }
@@ -633,7 +659,7 @@ impl ShareBackoff {
     pub fn apply(self, partition: &mut SharePartition) {
         if partition.backoff.rule != self {
             partition.backoff.rule = self;
-            partition.move_start();
+            partition.advance_start();
         }
     }
 
@@ -643,20 +669,24 @@ impl ShareBackoff {
     }
 
     /// Starts the back-off of available records at `now_ms`.
-    fn delay(self, records: Tracked, now_ms: Option<u64>) -> Tracked {
-        let waits_from_ms = now_ms.filter(|_| self.is_on() && records.is_free());
-        Tracked { waits_until_ms: waits_from_ms.map(|it| it.saturating_add(self.wait_ms(records.count))), ..records }
+    fn delay(self, records: InFlightRecordState, now_ms: Option<u64>) -> InFlightRecordState {
+        let waits_from_ms = now_ms.filter(|_| self.is_enabled() && records.is_free());
+        InFlightRecordState {
+            waits_until_ms: waits_from_ms.map(|it| it.saturating_add(self.wait_ms(records.count))),
+            ..records
+        }
     }
 }
 
 impl SharePartition {
     /// Makes the records available whose wait has ended. True if there are any.
-    fn end_waits(&mut self, now_ms: u64) -> bool {
+    fn expire_backoffs(&mut self, now_ms: u64) -> bool {
         if self.backoff.next_ms.is_none_or(|next_ms| now_ms < next_ms) {
             return false;
         }
         for (first, last) in self.ranges(|known| known.waits_until_ms.is_some_and(|until_ms| until_ms <= now_ms)) {
-            self.records.change(first, last, |known| Some(Tracked { waits_until_ms: None, ..known?.clone() }));
+            self.records
+                .change(first, last, |known| Some(InFlightRecordState { waits_until_ms: None, ..known?.clone() }));
             self.available_from = self.available_from.min(first);
         }
         self.count_waiting();
@@ -667,16 +697,16 @@ impl SharePartition {
     fn count_waiting(&mut self) {
         let BackoffState { rule, waiting, .. } = self.backoff;
         self.backoff = BackoffState { rule, ..BackoffState::default() };
-        if !rule.is_on() && waiting == 0 {
+        if !rule.is_enabled() && waiting == 0 {
             return;
         }
-        let finished = Tracked::new(DeliveryState::Acknowledged, FINISHED_COUNT);
+        let finished = InFlightRecordState::new(DeliveryState::Acknowledged, FINISHED_COUNT);
         let mut unmerged = Vec::new();
         for (first, last, known) in self.records.iter() {
             if let Some(until_ms) = known.waits_until_ms {
                 self.backoff.waiting += last - first + 1;
                 self.backoff.next_ms = Some(self.backoff.next_ms.map_or(until_ms, |next_ms| next_ms.min(until_ms)));
-            } else if known.state.is_final() && rule.is_on() {
+            } else if known.state.is_final() && rule.is_enabled() {
                 self.backoff.finished += last - first + 1;
                 unmerged.extend((known.unwritten.is_none() && *known != finished).then_some((first, last)));
             }

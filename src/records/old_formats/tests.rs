@@ -9,7 +9,7 @@ use bytes::BufMut;
 use proptest::prelude::*;
 
 use super::*;
-use crate::{BatchBuilder, Timestamps, batches, find_disorder, records, stamp};
+use crate::{BatchBuilder, Timestamps, batches, find_out_of_order, records, stamp};
 
 /// Formats v0, v1 and v2, one after the other. Each has three records without a codec, then with gzip, snappy and lz4.
 const MIXED: &[u8] = include_bytes!("mixed.segment");
@@ -31,7 +31,7 @@ fn printed(log: Bytes) -> String {
     let text = |field: Option<Bytes>| field.map_or("null".into(), |bytes| String::from_utf8(bytes.into()).unwrap());
     let mut lines = String::new();
     for (header, batch) in batches(log).map(Result::unwrap) {
-        assert!(check_entry(&batch) && find_disorder(&batch) == Ok(None) && header.magic == MAGIC);
+        assert!(check_entry(&batch) && find_out_of_order(&batch) == Ok(None) && header.magic == MAGIC);
         let records = records(&batch).unwrap();
         assert_eq!(records.iter().map(|record| record.timestamp(&header)).max(), Some(header.max_timestamp));
         for record in records {
@@ -84,7 +84,7 @@ fn an_entry_becomes_one_batch_with_its_codec_and_last_offset() {
     assert_eq!(entries.len(), headers.len());
     let mut seen = Vec::new();
     for (old, header) in entries.iter().zip(&headers).filter(|(entry, _)| entry[layout::MAGIC] < 2) {
-        let old = OldMessage::read(old).unwrap();
+        let old = LegacyMessage::read(old).unwrap();
         assert_eq!((header.codec(), header.last_offset(), header.has_producer()), (Ok(old.codec), old.offset, false));
         seen.push((old.magic, old.codec.id()));
     }
@@ -177,7 +177,7 @@ proptest! {
         let behind_magic = 1 + at.index(message.len() - 1);
         message[behind_magic] = byte;
         if let Ok(batch) = upgraded(&sealed(offset, &message)) {
-            prop_assert!(check_entry(&batch) && find_disorder(&batch) == Ok(None));
+            prop_assert!(check_entry(&batch) && find_out_of_order(&batch) == Ok(None));
         }
     }
 }

@@ -9,9 +9,11 @@ use serde_json::json;
 use super::call::{V2Call, V2Response};
 use super::fields::{self, BodyFields};
 use crate::format::EmbeddedFormat;
-use crate::instances::{InstanceKey, InstanceTurn, ReadHabits, RestInstance};
+use crate::instances::{InstanceKey, InstanceReadSettings, RestInstance, RestInstanceGuard};
 use ottla_base::ids::check_topic_name;
-use ottla_client::{GroupConsumer, GroupConsumerSettings, ResetPolicy, TopicInterest, Visible, matching_within};
+use ottla_client::{
+    GroupConsumer, GroupConsumerSettings, IsolationLevel, OffsetResetPolicy, TopicSubscription, matching_within,
+};
 use ottla_schemas::json::Json;
 use ottla_web::{Operation, ResourceType, WebError, WebResponse, encode_segment};
 
@@ -50,8 +52,12 @@ pub(super) async fn create(mut call: V2Call) -> V2Response {
         Some(_) => return Err(fields.wrong("name", format_args!("be 1 to {NAME_BYTES_MAX} bytes long"))),
         None => format!("rest-consumer-{}", call.proxy.env.random_text()),
     };
-    let resets = [("latest", ResetPolicy::Latest), ("earliest", ResetPolicy::Earliest), ("none", ResetPolicy::Fail)];
-    let mut levels = [("read_uncommitted", Visible::Everything), ("read_committed", Visible::Committed)];
+    let resets = [
+        ("latest", OffsetResetPolicy::Latest),
+        ("earliest", OffsetResetPolicy::Earliest),
+        ("none", OffsetResetPolicy::Fail),
+    ];
+    let mut levels = [("read_uncommitted", IsolationLevel::Everything), ("read_committed", IsolationLevel::Committed)];
     levels.rotate_left(usize::from(instances.settings.reads_committed));
     let settings = GroupConsumerSettings {
         group: group.clone(),
@@ -80,14 +86,14 @@ pub(super) async fn subscribe(mut call: V2Call) -> V2Response {
     let body = call.body().await?;
     // A short pattern can take long to compile.
     let memory = call.request.caller.memory();
-    let (interest, bytes) = memory.compute(move || smallest_interest(&body)).await?;
+    let (interest, bytes) = memory.compute(move || parse_sized_subscription(&body)).await?;
     let held = memory.reserve(bytes).await?;
     let mut turn = instance.turn(&call.proxy.env).await?;
     match (turn.consumer.interest(), interest) {
-        (_, TopicInterest::Listed(topics)) if topics.is_empty() => turn.consumer.unsubscribe().await,
+        (_, TopicSubscription::Listed(topics)) if topics.is_empty() => turn.consumer.unsubscribe().await,
         (None, _) if !turn.consumer.assignment().is_empty() => return Err(exclusive()),
-        (Some(TopicInterest::Listed(_)), TopicInterest::Matching(..))
-        | (Some(TopicInterest::Matching(..)), TopicInterest::Listed(_)) => return Err(exclusive()),
+        (Some(TopicSubscription::Listed(_)), TopicSubscription::Matching(..))
+        | (Some(TopicSubscription::Matching(..)), TopicSubscription::Listed(_)) => return Err(exclusive()),
         (_, interest) => turn.consumer.subscribe(interest),
     }
     *instance.subscription_memory.lock() = Some(held);
@@ -95,12 +101,12 @@ pub(super) async fn subscribe(mut call: V2Call) -> V2Response {
 }
 
 pub(super) async fn subscription(call: V2Call) -> V2Response {
-    let topics = turn_of(&call).await?.consumer.topics();
+    let topics = lock_instance(&call).await?.consumer.topics();
     call.json(&json!({ "topics": topics }))
 }
 
 pub(super) async fn unsubscribe(call: V2Call) -> V2Response {
-    turn_of(&call).await?.consumer.unsubscribe().await;
+    lock_instance(&call).await?.consumer.unsubscribe().await;
     Ok(WebResponse::empty(204))
 }
 
@@ -120,7 +126,7 @@ pub(super) async fn assign(mut call: V2Call) -> V2Response {
 }
 
 pub(super) async fn assignment(call: V2Call) -> V2Response {
-    let names = turn_of(&call).await?.consumer.assignment();
+    let names = lock_instance(&call).await?.consumer.assignment();
     let partitions = names.iter().map(|name| json!({ "topic": name.topic, "partition": name.partition }));
     call.json(&json!({ "partitions": partitions.collect::<Vec<_>>() }))
 }
@@ -137,7 +143,7 @@ pub(super) fn illegal_state(why: &str) -> WebError {
     WebError::new(40903, format!("Illegal state: {why}"))
 }
 
-async fn turn_of(call: &V2Call) -> Result<InstanceTurn, WebError> {
+async fn lock_instance(call: &V2Call) -> Result<RestInstanceGuard, WebError> {
     instance_of(call)?.turn(&call.proxy.env).await
 }
 
@@ -171,7 +177,7 @@ fn choice<T: Copy>(fields: &BodyFields<'_>, name: &str, words: &[(&str, T)]) -> 
     })
 }
 
-fn habits(fields: &BodyFields<'_>, timeout: Duration) -> Result<ReadHabits, WebError> {
+fn habits(fields: &BodyFields<'_>, timeout: Duration) -> Result<InstanceReadSettings, WebError> {
     let formats = EmbeddedFormat::ALL.map(|format| (format.name(), format));
     let number = |[name, alias]: [&str; 2]| Ok::<_, WebError>(fields.number::<i32>(name)?.or(fields.number(alias)?));
     let given = number(TIMEOUT)?.map(|timeout_ms| Duration::from_millis(timeout_ms.max(0) as u64));
@@ -181,7 +187,7 @@ fn habits(fields: &BodyFields<'_>, timeout: Duration) -> Result<ReadHabits, WebE
         // Confluent's code for this error does not begin with its HTTP status.
         return Err(WebError { status: 422, ..WebError::new(40001, why) });
     }
-    Ok(ReadHabits {
+    Ok(InstanceReadSettings {
         format: choice(fields, "format", &formats).map_err(|error| WebError::new(422, error.message))?,
         bytes_min: usize::try_from(bytes_min).ok(),
         timeout: given.unwrap_or(timeout),
@@ -189,12 +195,12 @@ fn habits(fields: &BodyFields<'_>, timeout: Duration) -> Result<ReadHabits, WebE
 }
 
 /// Parses the subscription, and returns it with an approximate upper bound on the memory of its compiled pattern.
-fn smallest_interest(body: &Json) -> Result<(TopicInterest, usize), WebError> {
-    let within = |bytes| interest_of(body, bytes).map(|interest| (interest, 4 * bytes));
+fn parse_sized_subscription(body: &Json) -> Result<(TopicSubscription, usize), WebError> {
+    let within = |bytes| parse_subscription(body, bytes).map(|interest| (interest, 4 * bytes));
     within(16 << 10).or_else(|_| within(256 << 10)).or_else(|_| within(4 << 20))
 }
 
-fn interest_of(body: &Json, automaton_bytes: usize) -> Result<TopicInterest, WebError> {
+fn parse_subscription(body: &Json, automaton_bytes: usize) -> Result<TopicSubscription, WebError> {
     let fields = BodyFields::of(body, &["topics", "topic_pattern"])?;
     match (fields.list("topics")?, fields.text("topic_pattern")?) {
         (Some(topics), _) if topics.len() > LISTED_MAX => {
@@ -207,7 +213,7 @@ fn interest_of(body: &Json, automaton_bytes: usize) -> Result<TopicInterest, Web
                     .map_err(|why| fields.wrong("topics", format_args!("contain valid topic names: {why}")))?;
                 Ok(name.to_owned())
             });
-            Ok(TopicInterest::Listed(named.collect::<Result<BTreeSet<_>, WebError>>()?))
+            Ok(TopicSubscription::Listed(named.collect::<Result<BTreeSet<_>, WebError>>()?))
         }
         (None, Some(pattern)) if (1..=NAME_BYTES_MAX).contains(&pattern.len()) => {
             matching_within(pattern, automaton_bytes)

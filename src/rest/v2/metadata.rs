@@ -9,7 +9,7 @@ use serde_json::json;
 use super::call::{V2Call, V2Response};
 use crate::errors::{kafka_error, partition_not_found};
 use ottla_base::ids::check_topic_name;
-use ottla_client::{PartitionName, Visible};
+use ottla_client::{IsolationLevel, PartitionName};
 use ottla_web::{ClusterList, WebError};
 
 #[derive(Serialize)]
@@ -69,7 +69,8 @@ pub(super) async fn offsets(call: V2Call) -> V2Response {
     let client = call.request.caller.client();
     let mut ends = BTreeMap::new();
     for (field, time) in [("beginning_offset", -2), ("end_offset", -1)] {
-        for found in client.offsets_at(&BTreeMap::from([(name.clone(), time)]), Visible::Everything).await.into_values()
+        for found in
+            client.offsets_at(&BTreeMap::from([(name.clone(), time)]), IsolationLevel::Everything).await.into_values()
         {
             ends.insert(field, found.map_err(kafka_error)?);
         }

@@ -8,7 +8,7 @@ use super::call::{V2Call, V2Response};
 use super::consumers::{illegal_state, instance_of};
 use super::fields::{self, BodyFields};
 use crate::errors::kafka_error;
-use crate::instances::InstanceTurn;
+use crate::instances::RestInstanceGuard;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::WallMillis;
 use ottla_base::timestamps::parse_timestamp;
@@ -66,7 +66,7 @@ pub(super) async fn seek(mut call: V2Call) -> V2Response {
         targets.insert(entry.partition_name()?, SeekTarget::Offset(entry.natural("offset")?));
     }
     for entry in fields.objects("timestamps", &["topic", "partition", "timestamp", "metadata"])?.unwrap_or_default() {
-        let at_ms = entry.text("timestamp")?.and_then(time_of);
+        let at_ms = entry.text("timestamp")?.and_then(parse_time);
         let at_ms = at_ms.ok_or_else(|| entry.wrong("timestamp", "be a time such as 2030-01-31T12:00:00Z"))?;
         targets.insert(entry.partition_name()?, SeekTarget::Time(at_ms));
     }
@@ -114,7 +114,7 @@ async fn seek_all(mut call: V2Call, target: SeekTarget) -> V2Response {
     move_to(turn, names.into_iter().map(|name| (name, target)).collect()).await
 }
 
-async fn move_to(mut turn: InstanceTurn, targets: BTreeMap<PartitionName, SeekTarget>) -> V2Response {
+async fn move_to(mut turn: RestInstanceGuard, targets: BTreeMap<PartitionName, SeekTarget>) -> V2Response {
     let assigned = turn.consumer.assignment();
     if let Some(name) = targets.keys().find(|name| assigned.binary_search(name).is_err()) {
         return Err(illegal_state(&format!("No current assignment for partition {name}")));
@@ -124,7 +124,7 @@ async fn move_to(mut turn: InstanceTurn, targets: BTreeMap<PartitionName, SeekTa
 }
 
 /// Parses a time in RFC 3339 format, or in seconds since the epoch.
-fn time_of(text: &str) -> Option<WallMillis> {
+fn parse_time(text: &str) -> Option<WallMillis> {
     let seconds = text.parse::<f64>().ok().filter(|seconds| seconds.is_finite());
     seconds.map(|seconds| (seconds * 1000.0).round() as WallMillis).or_else(|| parse_timestamp(text))
 }

@@ -16,7 +16,7 @@ use crate::format::EmbeddedFormat;
 use crate::producing::{ProxyRecord, StoredRecord};
 use crate::proxy::compute;
 use ottla_base::ids::check_topic_name;
-use ottla_registry::{FoundSchema, WantedSchema};
+use ottla_registry::{FoundSchema, SchemaSelector};
 use ottla_schemas::SchemaType;
 use ottla_schemas::json::Json;
 use ottla_web::{WebError, json_cost};
@@ -179,8 +179,8 @@ async fn schema_of(
     let id_field = format!("{part}_schema_id");
     let text_field = format!("{part}_schema");
     let (field, wanted) = match (fields.number(&id_field)?, fields.text(&text_field)?) {
-        (Some(id), _) => (&id_field, WantedSchema::Id { id, subject }),
-        (None, Some(text)) => (&text_field, WantedSchema::Text { subject, schema_type, text }),
+        (Some(id), _) => (&id_field, SchemaSelector::Id { id, subject }),
+        (None, Some(text)) => (&text_field, SchemaSelector::Text { subject, schema_type, text }),
         (None, None) => return Ok(None),
     };
     let unusable = |why: &str| WebError::new(42207, format!("Error serializing message. {field}: {why}"));

@@ -18,12 +18,12 @@ use super::consumers::{illegal_state, instance_of};
 use super::positions::instance_error;
 use super::rendering::{self, RecordSchemas, RenderedRecords};
 use crate::format::{EmbeddedFormat, PLAIN};
-use crate::instances::{ReadHabits, RestInstance};
+use crate::instances::{InstanceReadSettings, RestInstance};
 use crate::proxy::compute;
 use ottla_base::error::ErrorCode;
 use ottla_base::memory::{FairPermit, http_record_bytes};
-use ottla_client::{ConsumedRecord, ConsumerReading, take_within};
-use ottla_registry::{SchemaRef, WantedSchema};
+use ottla_client::{ConsumedRecord, ConsumerPoll, take_within};
+use ottla_registry::{SchemaRef, SchemaSelector};
 use ottla_web::{Method, Operation, ResourceType, WebError, WebResponse, json_tree_cost};
 
 /// Without this grace period, reads with a short timeout could never fetch a schema that this node has to request, or
@@ -40,7 +40,7 @@ const SMALL_READ_BYTES: usize = 16 << 10;
 struct ReadBounds {
     deadline: Instant,
     bytes_max: usize,
-    habits: ReadHabits,
+    habits: InstanceReadSettings,
 }
 
 /// A response body, which holds its memory reservation until it is sent.
@@ -49,9 +49,9 @@ struct RecordsBody {
     text: String,
     room: Vec<OwnedSemaphorePermit>,
     /// Held instead of the last part of `room` if the pool had no free memory for it.
-    at_work: Option<FairPermit>,
-    /// The reservation for a first record that is larger than `at_work` covers.
-    of_large: Option<FairPermit>,
+    work_permits: Option<FairPermit>,
+    /// The reservation for a first record that is larger than `work_permits` covers.
+    large_record_permit: Option<FairPermit>,
 }
 
 pub(super) async fn read(call: V2Call) -> V2Response {
@@ -113,13 +113,14 @@ async fn gather(call: &V2Call, instance: &Arc<RestInstance>, bounds: &ReadBounds
         if !reading.wait(bounds.deadline).await.map_err(instance_error)? {
             break;
         }
-        let at_work = env.timeout(bounds.deadline - env.now(), instances.at_work.take(call.request.caller.owner(), 1));
-        let Some(at_work) = at_work.await else { break };
+        let work_permits =
+            env.timeout(bounds.deadline - env.now(), instances.work_permits.take(call.request.caller.owner(), 1));
+        let Some(work_permits) = work_permits.await else { break };
         call.request.caller.check_login().await?;
         // Clients that do not read their responses may hold all memory. Others then get small responses.
         let bytes_max =
             bounds.bytes_max.min(SMALL_READ_BYTES.max(instances.memory.available_permits() / RECORD_COPIES));
-        let Some(records) = take(call, &mut reading, bytes_max, &mut body.of_large).await? else { break };
+        let Some(records) = take(call, &mut reading, bytes_max, &mut body.large_record_permit).await? else { break };
         data_bytes += records.iter().map(ConsumedRecord::data_bytes).sum::<usize>();
         let (rendered, is_whole) = render(call, bounds, &mut reading, records).await;
         count += rendered.count;
@@ -128,7 +129,8 @@ async fn gather(call: &V2Call, instance: &Arc<RestInstance>, bounds: &ReadBounds
         }
         let room = Arc::clone(&instances.memory).try_acquire_many_owned(rendered.text.len() as u32).ok();
         let has_enough = room.is_none() || bounds.habits.bytes_min.is_some_and(|bytes_min| data_bytes > bytes_min);
-        body.at_work = (room.is_none() && rendered.text.len() > SMALL_READ_BYTES * RECORD_COPIES).then_some(at_work);
+        body.work_permits =
+            (room.is_none() && rendered.text.len() > SMALL_READ_BYTES * RECORD_COPIES).then_some(work_permits);
         body.room.extend(room);
         body.text = if body.text.is_empty() { rendered.text } else { body.text + &rendered.text };
         if has_enough || !is_whole || env.now() >= bounds.deadline {
@@ -143,7 +145,7 @@ async fn gather(call: &V2Call, instance: &Arc<RestInstance>, bounds: &ReadBounds
 /// The next records. If the first is too large for an ordinary read, `memory` gets a reservation for it.
 async fn take(
     call: &V2Call,
-    reading: &mut ConsumerReading<'_>,
+    reading: &mut ConsumerPoll<'_>,
     bytes_max: usize,
     memory: &mut Option<FairPermit>,
 ) -> Result<Option<Vec<ConsumedRecord>>, WebError> {
@@ -167,7 +169,7 @@ async fn take(
 async fn render(
     call: &V2Call,
     bounds: &ReadBounds,
-    reading: &mut ConsumerReading<'_>,
+    reading: &mut ConsumerPoll<'_>,
     records: Vec<ConsumedRecord>,
 ) -> (RenderedRecords, bool) {
     let records = Arc::new(records);
@@ -190,13 +192,13 @@ async fn render(
             let end = bounds.deadline + SCHEMA_GRACE;
             let is_late = move || env.now() >= end;
             let registry = call.proxy.registry.on_behalf_of(&call.request.caller);
-            let job = registry.work(move |it| rendering::by_schemas(&shared[..ready], &schemas, it, is_late));
+            let job = registry.work(move |it| rendering::render_with_schemas(&shared[..ready], &schemas, it, is_late));
             let env = &call.proxy.env;
             env.timeout(end + SCHEMA_GRACE - env.now(), job).await.unwrap_or_default()
         }
         _ => {
             let bytes = records.iter().map(|record| record.data_bytes() + 100).sum();
-            let (count, room) = room_to_parse(call, &records, format).await;
+            let (count, room) = reserve_for_parsing(call, &records, format).await;
             (ready, failure) = if count < ready { (count, room.as_ref().err().cloned()) } else { (ready, failure) };
             compute(&call.request.caller, bytes, move || (rendering::plain(&shared[..ready], format), room).0).await
         }
@@ -209,7 +211,7 @@ async fn render(
 
 /// Returns how many of the records can be parsed as JSON, and a memory reservation for the largest. The read's own
 /// permit covers small records.
-async fn room_to_parse(
+async fn reserve_for_parsing(
     call: &V2Call,
     records: &Arc<Vec<ConsumedRecord>>,
     format: EmbeddedFormat,
@@ -251,8 +253,8 @@ async fn prepare<'r>(
         }
         let subject = &format!("{topic}-{part}");
         let wanted = match framed.schema {
-            SchemaRef::Id(id) => WantedSchema::Id { id, subject },
-            SchemaRef::Guid(guid) => WantedSchema::Guid(guid),
+            SchemaRef::Id(id) => SchemaSelector::Id { id, subject },
+            SchemaRef::Guid(guid) => SchemaSelector::Guid(guid),
         };
         let found = env.timeout(bounds.deadline - env.now() + SCHEMA_GRACE, call.proxy.registry.find(caller, wanted));
         let found = found.await.ok_or_else(|| WebError::new(50003, "The schema registry request timed out"))?;

@@ -53,7 +53,7 @@ pub(super) fn plain(records: &[ConsumedRecord], format: EmbeddedFormat) -> Rende
 }
 
 /// Renders records whose schemas are all in `schemas`.
-pub(super) fn by_schemas(
+pub(super) fn render_with_schemas(
     records: &[ConsumedRecord],
     schemas: &RecordSchemas,
     worker: &mut SchemaWorker,

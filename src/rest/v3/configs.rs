@@ -14,13 +14,13 @@ use super::resources::{JSON, ResourceJson, ResourceLink, ResourceList};
 use ottla_client::{ConfigChange, ConfigDescription, ConfigResource, ConfigSource};
 use ottla_web::{ClusterList, WebError, WebResponse};
 
-const OF_TOPIC: &str = "KafkaTopicConfig";
-const OF_BROKER: &str = "KafkaBrokerConfig";
+const TOPIC_CONFIG: &str = "KafkaTopicConfig";
+const BROKER_CONFIG: &str = "KafkaBrokerConfig";
 /// The settings of this many topics are about 2 MB of JSON.
-const TOPICS_A_PIECE: usize = 100;
+const TOPICS_PER_CHUNK: usize = 100;
 
 /// The streamed response with the settings of all topics. At 20 kB per topic, it is too large to hold in memory.
-struct TopicConfigPieces {
+struct TopicConfigChunks {
     call: ClusterCall,
     /// `None` after the last piece.
     list: Option<ResourceList>,
@@ -49,8 +49,8 @@ pub(super) async fn describe(call: ClusterCall) -> CallOutcome {
     Ok(config(&call, &of, found).into_response())
 }
 
-pub(super) async fn list_of_brokers(call: ClusterCall) -> CallOutcome {
-    let mut list = ResourceList::new(OF_BROKER, &call.cluster.below("brokers/-/configs"));
+pub(super) async fn list_broker_configs(call: ClusterCall) -> CallOutcome {
+    let mut list = ResourceList::new(BROKER_CONFIG, &call.cluster.below("brokers/-/configs"));
     for broker in call.client.describe_cluster().await.map_err(refused)?.brokers {
         let of = ConfigResource::Broker(broker.id);
         list.extend(configs(&call, &of).await?.iter().map(|it| config(&call, &of, it)));
@@ -60,14 +60,14 @@ pub(super) async fn list_of_brokers(call: ClusterCall) -> CallOutcome {
 
 /// Lists the settings of all topics, omitting topics whose settings the caller may not see. An error after the first
 /// chunk ends the response with its JSON list unterminated, so no client mistakes it for complete.
-pub(super) async fn list_of_topics(call: ClusterCall) -> CallOutcome {
+pub(super) async fn list_all_topic_configs(call: ClusterCall) -> CallOutcome {
     let _memory = call.request.caller.reserve_list(ClusterList::Topics).await?;
     let topics = call.client.describe_topics(None, false).await.map_err(refused)?;
     let topics: Vec<_> = topics.into_iter().filter(|topic| !topic.is_internal).map(|topic| topic.name).collect();
-    let list = Some(ResourceList::new(OF_TOPIC, &call.cluster.below("topics/-/configs")));
-    let mut pieces = TopicConfigPieces { call, list, topics: topics.into_iter() };
-    let first = pieces.next_piece().await?;
-    let rest = stream::unfold(pieces, |mut pieces| async move { Some((pieces.next_piece().await.ok()??, pieces)) });
+    let list = Some(ResourceList::new(TOPIC_CONFIG, &call.cluster.below("topics/-/configs")));
+    let mut pieces = TopicConfigChunks { call, list, topics: topics.into_iter() };
+    let first = pieces.next_chunk().await?;
+    let rest = stream::unfold(pieces, |mut pieces| async move { Some((pieces.next_chunk().await.ok()??, pieces)) });
     Ok(WebResponse::stream(JSON, stream::iter(first).chain(rest)))
 }
 
@@ -99,10 +99,10 @@ pub(super) async fn alter(mut call: ClusterCall) -> CallOutcome {
     change(&call, &changes, fields.flag("validate_only")?.unwrap_or(false)).await
 }
 
-impl TopicConfigPieces {
-    async fn next_piece(&mut self) -> Result<Option<Bytes>, WebError> {
+impl TopicConfigChunks {
+    async fn next_chunk(&mut self) -> Result<Option<Bytes>, WebError> {
         let Some(mut list) = self.list.take() else { return Ok(None) };
-        let topics: Vec<_> = self.topics.by_ref().take(TOPICS_A_PIECE).collect();
+        let topics: Vec<_> = self.topics.by_ref().take(TOPICS_PER_CHUNK).collect();
         for (topic, configs) in self.call.client.describe_topic_configs(&topics).await.map_err(refused)? {
             let of = ConfigResource::Topic(topic);
             list.extend(configs.iter().map(|it| config(&self.call, &of, it)));
@@ -152,8 +152,8 @@ fn setting(name: String, value: Option<String>) -> Result<ConfigChange, WebError
 /// Returns the `kind` of a resource's settings, the link of the object that owns them, and their noun in links.
 fn naming(call: &ClusterCall, of: &ConfigResource) -> (&'static str, ResourceLink, &'static str) {
     match of {
-        ConfigResource::Topic(name) => (OF_TOPIC, call.cluster.one("topic", name), "config"),
-        ConfigResource::Broker(id) => (OF_BROKER, call.cluster.broker(*id), "config"),
+        ConfigResource::Topic(name) => (TOPIC_CONFIG, call.cluster.one("topic", name), "config"),
+        ConfigResource::Broker(id) => (BROKER_CONFIG, call.cluster.broker(*id), "config"),
         _ => ("KafkaClusterConfig", call.cluster.clone(), "broker-config"),
     }
 }

@@ -70,7 +70,7 @@ impl ObjectFields {
 
     pub fn number<T: TryFrom<i64>>(&mut self, name: &str) -> FieldOutcome<T> {
         let rule = format_args!("must be a {}-bit integer", 8 * size_of::<T>());
-        self.read(name, rule, |value| whole_number(&value))
+        self.read(name, rule, |value| parse_integer(&value))
     }
 
     pub fn flag(&mut self, name: &str) -> FieldOutcome<bool> {
@@ -121,7 +121,7 @@ impl ObjectFields {
 }
 
 /// Parses a number or a numeric string, if it is an integer that fits in `T`.
-pub(super) fn whole_number<T: TryFrom<i64>>(value: &Json) -> Option<T> {
+pub(super) fn parse_integer<T: TryFrom<i64>>(value: &Json) -> Option<T> {
     let (Json::Number(text) | Json::String(text)) = value else { return None };
     T::try_from(text.parse::<i64>().ok()?).ok()
 }

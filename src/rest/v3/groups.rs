@@ -23,28 +23,28 @@ pub(super) async fn list(call: ClusterCall) -> CallOutcome {
 }
 
 pub(super) async fn describe(call: ClusterCall) -> CallOutcome {
-    Ok(group(&call, &named_group(&call).await?).into_response())
+    Ok(group(&call, &group_in_path(&call).await?).into_response())
 }
 
 pub(super) async fn list_consumers(call: ClusterCall) -> CallOutcome {
-    let members = named_group(&call).await?.members;
+    let members = group_in_path(&call).await?.members;
     let list = ResourceList::new(CONSUMER, &group_link(&call).below("consumers"));
     Ok(list.into_response(members.iter().map(|member| consumer(&call, member))))
 }
 
 pub(super) async fn describe_consumer(call: ClusterCall) -> CallOutcome {
-    Ok(consumer(&call, &named_member(&call).await?).into_response())
+    Ok(consumer(&call, &member_in_path(&call).await?).into_response())
 }
 
 pub(super) async fn list_assignments(call: ClusterCall) -> CallOutcome {
-    let member = named_member(&call).await?;
+    let member = member_in_path(&call).await?;
     let list = ResourceList::new(ASSIGNMENT, &group_link(&call).one("consumer", &member.id).below("assignments"));
     Ok(list.into_response(member.assignment.iter().map(|partition| assignment(&call, &member, partition))))
 }
 
 pub(super) async fn describe_assignment(call: ClusterCall) -> CallOutcome {
     let partition = PartitionName::new(call.name("topic"), call.number("partition")?);
-    let member = named_member(&call).await?;
+    let member = member_in_path(&call).await?;
     if !member.assignment.contains(&partition) {
         return Err(not_found());
     }
@@ -52,7 +52,7 @@ pub(super) async fn describe_assignment(call: ClusterCall) -> CallOutcome {
 }
 
 /// Describes the group in the path.
-pub(super) async fn named_group(call: &ClusterCall) -> Result<GroupMembership, WebError> {
+pub(super) async fn group_in_path(call: &ClusterCall) -> Result<GroupMembership, WebError> {
     let id = call.name("group");
     let found = match call.client.describe_group(id).await {
         Err(error) if error.code() == ErrorCode::GroupAuthorizationFailed => None,
@@ -72,9 +72,9 @@ pub(super) fn lag_link(call: &ClusterCall, of: &PartitionName) -> ResourceLink {
     group_link(call).one("lag", &of.topic).one("partition", of.partition)
 }
 
-async fn named_member(call: &ClusterCall) -> Result<MemberDescription, WebError> {
+async fn member_in_path(call: &ClusterCall) -> Result<MemberDescription, WebError> {
     let id = call.name("consumer");
-    let found = named_group(call).await?.members.into_iter().find(|member| member.id == id);
+    let found = group_in_path(call).await?.members.into_iter().find(|member| member.id == id);
     found.ok_or_else(|| WebError::new(404, format!("Consumer {id} does not exist.")))
 }
 

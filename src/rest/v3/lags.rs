@@ -6,12 +6,12 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use super::call::{CallOutcome, ClusterCall, not_found, refused};
-use super::groups::{group_link, lag_link, named_group};
+use super::groups::{group_in_path, group_link, lag_link};
 use super::partitions::LOG_END;
 use super::resources::{ResourceJson, ResourceList};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::Offset;
-use ottla_client::{GroupMembership, MemberDescription, PartitionName, Visible};
+use ottla_client::{GroupMembership, IsolationLevel, MemberDescription, PartitionName};
 use ottla_web::WebError;
 
 const LAG: &str = "KafkaConsumerLag";
@@ -26,19 +26,19 @@ struct PartitionLag<'a> {
 }
 
 pub(super) async fn list(call: ClusterCall) -> CallOutcome {
-    let group = named_group(&call).await?;
+    let group = group_in_path(&call).await?;
     let lags = lags(&call, &group, None).await?;
     Ok(ResourceList::new(LAG, &group_link(&call).below("lags")).into_response(lags.iter().map(|it| it.json(&call))))
 }
 
 pub(super) async fn describe(call: ClusterCall) -> CallOutcome {
     let partition = PartitionName::new(call.name("topic"), call.number("partition")?);
-    let group = named_group(&call).await?;
+    let group = group_in_path(&call).await?;
     Ok(lags(&call, &group, Some(&partition)).await?.first().ok_or_else(not_found)?.json(&call).into_response())
 }
 
 pub(super) async fn summarize(call: ClusterCall) -> CallOutcome {
-    let group = named_group(&call).await?;
+    let group = group_in_path(&call).await?;
     let lags = lags(&call, &group, None).await?;
     let worst = lags.first().ok_or_else(not_found)?;
     let link = group_link(&call);
@@ -68,7 +68,7 @@ async fn lags<'a>(
     let mut committed = call.client.group_offsets(&group.listing.id).await.map_err(refused)?;
     committed.retain(|partition, _| only.is_none_or(|only| only == partition));
     let requested = committed.keys().map(|partition| (partition.clone(), LOG_END)).collect();
-    let ends = call.client.offsets_at(&requested, Visible::Committed).await;
+    let ends = call.client.offsets_at(&requested, IsolationLevel::Committed).await;
     let mut members = BTreeMap::new();
     for member in &group.members {
         members.extend(member.assignment.iter().map(|partition| (partition, member)));

@@ -56,7 +56,7 @@ const ROUTES: &[WebRoute<CallHandler>] = routes! {
     "PUT" "/{cluster}/broker-configs/{name}" configs::set;
     "DELETE" "/{cluster}/broker-configs/{name}" configs::reset;
     "GET" "/{cluster}/brokers" clusters::list_brokers;
-    "GET" "/{cluster}/brokers/-/configs" configs::list_of_brokers;
+    "GET" "/{cluster}/brokers/-/configs" configs::list_broker_configs;
     "GET" "/{cluster}/brokers/{broker}" clusters::describe_broker;
     "GET" "/{cluster}/brokers/{broker}/configs" configs::list;
     "POST" "/{cluster}/brokers/{broker}/configs:alter" configs::alter;
@@ -76,7 +76,7 @@ const ROUTES: &[WebRoute<CallHandler>] = routes! {
     "GET" "/{cluster}/consumer-groups/{group}/lags/{topic}/partitions/{partition}" lags::describe;
     "GET" "/{cluster}/topics" topics::list;
     "POST" "/{cluster}/topics" topics::create;
-    "GET" "/{cluster}/topics/-/configs" configs::list_of_topics;
+    "GET" "/{cluster}/topics/-/configs" configs::list_all_topic_configs;
     "GET" "/{cluster}/topics/-/partitions/-/reassignment" partitions::list_reassignments;
     "GET" "/{cluster}/topics/{topic}" topics::describe;
     "PATCH" "/{cluster}/topics/{topic}" topics::grow;

@@ -10,7 +10,7 @@ use super::clusters::live_broker;
 use super::resources::{ResourceJson, ResourceLink, ResourceList};
 use crate::errors::partition_not_found;
 use ottla_base::ids::{BrokerId, PartitionIndex};
-use ottla_client::{PartitionDescription, PartitionName, Visible};
+use ottla_client::{IsolationLevel, PartitionDescription, PartitionName};
 use ottla_web::{ClusterList, WebError};
 
 const PARTITION: &str = "KafkaPartition";
@@ -29,7 +29,7 @@ pub(super) async fn list(call: ClusterCall) -> CallOutcome {
 }
 
 pub(super) async fn describe(call: ClusterCall) -> CallOutcome {
-    Ok(partition(&call, call.name("topic"), &named_partition(&call).await?).into_response())
+    Ok(partition(&call, call.name("topic"), &partition_from_path(&call).await?).into_response())
 }
 
 pub(super) async fn describe_offsets(call: ClusterCall) -> CallOutcome {
@@ -44,7 +44,7 @@ pub(super) async fn describe_offsets(call: ClusterCall) -> CallOutcome {
     let mut response = of_partition(&call, "KafkaPartitionWithOffsets", &link, topic, index);
     for (name, end) in [("earliest_offset", LOG_START), ("latest_offset", LOG_END)] {
         let requested = BTreeMap::from([(PartitionName::new(topic, index), end)]);
-        let found = call.client.offsets_at(&requested, Visible::Everything).await.into_values().next();
+        let found = call.client.offsets_at(&requested, IsolationLevel::Everything).await.into_values().next();
         response = response.with(name, found.ok_or_else(unknown_topic)?.map_err(refused)?);
     }
     Ok(response.into_response())
@@ -52,14 +52,14 @@ pub(super) async fn describe_offsets(call: ClusterCall) -> CallOutcome {
 
 pub(super) async fn list_replicas(call: ClusterCall) -> CallOutcome {
     let topic = call.name("topic");
-    let found = named_partition(&call).await?;
+    let found = partition_from_path(&call).await?;
     let list = ResourceList::new(REPLICA, &call.cluster.partition(topic, found.index).below("replicas"));
     Ok(list.into_response(found.replicas.iter().map(|broker| replica(&call, topic, &found, *broker))))
 }
 
 pub(super) async fn describe_replica(call: ClusterCall) -> CallOutcome {
     let broker = BrokerId(call.number("broker")?);
-    let found = named_partition(&call).await?;
+    let found = partition_from_path(&call).await?;
     if !found.replicas.contains(&broker) {
         return Err(not_found());
     }
@@ -101,7 +101,7 @@ pub(super) async fn describe_reassignment(call: ClusterCall) -> CallOutcome {
 }
 
 /// Describes the partition in the path.
-async fn named_partition(call: &ClusterCall) -> Result<PartitionDescription, WebError> {
+async fn partition_from_path(call: &ClusterCall) -> Result<PartitionDescription, WebError> {
     let topic = call.name("topic");
     let index = call.number("partition")?;
     let missing = || WebError::new(404, format!("Partition {index} of topic {topic} could not be found."));

@@ -49,7 +49,7 @@ const LINGER: Duration = Duration::from_secs(2);
 type StreamEnd = Option<Result<(), WebError>>;
 
 /// The reading side of a stream.
-struct RecordFeed {
+struct ProduceStreamReader {
     env: Env,
     body: RequestBody,
     deadline: Instant,
@@ -101,12 +101,12 @@ pub(super) async fn stream(mut call: ClusterCall) -> CallOutcome {
     let splitter = Default::default();
     let window = Default::default();
     let window_bytes = (env.memory().http.size() / 1024).min(WINDOW_BYTES_MAX);
-    let mut feed = RecordFeed { env, body: request.body, deadline, window_bytes, splitter, window };
+    let mut feed = ProduceStreamReader { env, body: request.body, deadline, window_bytes, splitter, window };
     // The first read sends "100 Continue", which must come before the status.
     if awaits_consent {
         feed.read().await;
     }
-    let (held, has_ended) = if has_length { hold_responses(&target, &mut feed).await } else { (Vec::new(), false) };
+    let (held, has_ended) = if has_length { buffer_responses(&target, &mut feed).await } else { (Vec::new(), false) };
     let open = if has_ended {
         feed.linger();
         None
@@ -128,7 +128,7 @@ pub(super) async fn stream(mut call: ClusterCall) -> CallOutcome {
 /// Stores records without starting the response, as long as they keep arriving and enough memory is free. A proxy such
 /// as nginx stops sending a request body once the response starts. Returns the buffered responses, and whether they are
 /// the last.
-async fn hold_responses(target: &ProduceTarget, feed: &mut RecordFeed) -> (Vec<(Bytes, FairPermit)>, bool) {
+async fn buffer_responses(target: &ProduceTarget, feed: &mut ProduceStreamReader) -> (Vec<(Bytes, FairPermit)>, bool) {
     let env = &target.proxy.env;
     let mut held = Vec::new();
     let mut bytes = 0;
@@ -165,7 +165,7 @@ pub(super) async fn batch(mut call: ClusterCall) -> CallOutcome {
     Ok(WebResponse::json(JSON, &outcomes).with_status(207))
 }
 
-impl RecordFeed {
+impl ProduceStreamReader {
     /// Reads until the window has a record or the stream ends. Safe to cancel.
     async fn await_record(&mut self) {
         while self.window.records.is_empty() && self.window.end.is_none() {
@@ -188,12 +188,12 @@ impl RecordFeed {
         if let Some(text) = self.splitter.next_text() {
             return self.window.push(text);
         }
-        if let Err(error) = self.read_piece().await {
+        if let Err(error) = self.read_chunk().await {
             self.window.end = Some(Err(error));
         }
     }
 
-    async fn read_piece(&mut self) -> Result<(), WebError> {
+    async fn read_chunk(&mut self) -> Result<(), WebError> {
         let pending = self.splitter.pending_bytes();
         let most = self.body.bytes_max();
         self.body.hold(pending).await.map_err(|error| match error.status {
@@ -259,7 +259,7 @@ fn target(call: &mut ClusterCall) -> Result<ProduceTarget, WebError> {
 
 /// Waits for a record, then stores all records that have arrived. Returns their responses, and whether they are the
 /// last.
-async fn response_window(target: &ProduceTarget, feed: &mut RecordFeed) -> (Bytes, bool) {
+async fn response_window(target: &ProduceTarget, feed: &mut ProduceStreamReader) -> (Bytes, bool) {
     feed.await_record().await;
     feed.fill().now_or_never();
     let window = std::mem::take(&mut feed.window);

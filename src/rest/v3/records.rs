@@ -18,7 +18,7 @@ use crate::producing::{ProxyRecord, StoredRecord};
 use crate::proxy::{RestProxy, compute};
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_base::timestamps::timestamp_text;
-use ottla_registry::{FoundSchema, SchemaWorker, WantedSchema};
+use ottla_registry::{FoundSchema, SchemaSelector, SchemaWorker};
 use ottla_schemas::json::Json;
 use ottla_web::{Caller, WebError};
 
@@ -131,10 +131,10 @@ impl ProduceTarget {
         match &choice.schema {
             SchemaSource::Id(id) => registry.version_in(caller, subject, *id).await,
             SchemaSource::Version(version) => {
-                registry.find(caller, WantedSchema::Version { subject, version: *version }).await
+                registry.find(caller, SchemaSelector::Version { subject, version: *version }).await
             }
             SchemaSource::Text(schema_type, text) => {
-                registry.find(caller, WantedSchema::Text { subject, schema_type: *schema_type, text }).await
+                registry.find(caller, SchemaSelector::Text { subject, schema_type: *schema_type, text }).await
             }
         }
     }
@@ -143,7 +143,7 @@ impl ProduceTarget {
         let registry = self.proxy.registry.on_behalf_of(&self.caller);
         let name = match schema {
             SchemaSource::Id(id) => {
-                let found = registry.find(&self.caller, WantedSchema::Id { id: *id, subject: "" }).await?;
+                let found = registry.find(&self.caller, SchemaSelector::Id { id: *id, subject: "" }).await?;
                 registry.record_name_of(&found).await?
             }
             SchemaSource::Text(schema_type, text) => registry.record_name(&self.caller, *schema_type, text).await?,

@@ -14,7 +14,7 @@ use ottla_web::{WebResponse, encode_segment};
 
 /// The one media type of v3.
 pub(super) const JSON: &str = "application/json";
-const RESOURCES_A_PIECE: usize = 200;
+const RESOURCES_PER_CHUNK: usize = 200;
 
 /// The URL and the CRN of an object.
 #[derive(Clone, Debug)]
@@ -157,14 +157,14 @@ impl ResourceList {
         memory: FairPermit,
     ) -> WebResponse {
         let mut resources = resources.peekable();
-        self.extend(resources.by_ref().take(RESOURCES_A_PIECE));
+        self.extend(resources.by_ref().take(RESOURCES_PER_CHUNK));
         if resources.peek().is_none() {
             return self.into_response([]);
         }
         let mut open = Some((self, memory));
         let pieces = std::iter::from_fn(move || {
             let (list, _) = open.as_mut()?;
-            list.extend(resources.by_ref().take(RESOURCES_A_PIECE));
+            list.extend(resources.by_ref().take(RESOURCES_PER_CHUNK));
             Some(if resources.peek().is_some() { list.take() } else { open.take()?.0.close() })
         });
         WebResponse::stream(JSON, stream::iter(pieces))

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::call::{CallOutcome, ClusterCall, refused};
-use super::fields::{ObjectFields, whole_number};
+use super::fields::{ObjectFields, parse_integer};
 use super::resources::{ResourceJson, ResourceList};
 use ottla_base::ids::check_topic_name;
 use ottla_client::{NewPartitions, RetryPolicy, TopicDescription, TopicPlan, TopicSize};
@@ -108,7 +108,7 @@ fn plan(fields: &mut ObjectFields) -> Result<TopicPlan, WebError> {
 fn assignment(value: Json) -> Option<Vec<Vec<i32>>> {
     let mut partitions: BTreeMap<usize, Vec<i32>> = BTreeMap::new();
     for (partition, brokers) in value.as_object()? {
-        let brokers = brokers.as_array()?.iter().map(whole_number).collect::<Option<_>>()?;
+        let brokers = brokers.as_array()?.iter().map(parse_integer).collect::<Option<_>>()?;
         partitions.insert(partition.parse().ok()?, brokers);
     }
     partitions.keys().copied().eq(0..partitions.len()).then(|| partitions.into_values().collect())

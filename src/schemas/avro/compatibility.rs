@@ -12,7 +12,7 @@ use crate::budget::WorkBudget;
 use crate::terms::{Incompatibility, SchemaError};
 
 /// The cost in steps of caching a result, mostly to account for its memory.
-const VERDICT_STEPS: usize = 8;
+const CACHE_RESULT_STEPS: usize = 8;
 /// Java compares a record's fields with those of every record in a union. That matters only where an alias is
 /// ambiguous, and is too expensive in a union with more branches than this.
 const BRANCHES_SEARCHED_MAX: usize = 32;
@@ -25,20 +25,20 @@ pub(super) fn compare(
     budget: &mut WorkBudget,
 ) -> Result<Vec<Incompatibility>, SchemaError> {
     let (verdicts, path, found) = Default::default();
-    let mut comparison = AvroComparison { reader, writer, verdicts, path, is_trying: false, found, budget };
+    let mut comparison = AvroComparison { reader, writer, verdicts, path, is_speculative: false, found, budget };
     comparison.pair(reader.root, writer.root)?;
     Ok(comparison.found)
 }
 
 #[derive(Clone, Copy)]
-enum AvroVerdict {
+enum AvroCheckResult {
     Fits,
     Fails,
     Explained,
 }
 
 /// One segment of the path to an incompatibility.
-enum AvroStep {
+enum AvroPathSegment {
     Key(&'static str),
     Place(usize),
 }
@@ -46,10 +46,10 @@ enum AvroStep {
 struct AvroComparison<'a> {
     reader: &'a AvroTypes,
     writer: &'a AvroTypes,
-    verdicts: BTreeMap<(AvroId, AvroId), AvroVerdict>,
-    path: Vec<AvroStep>,
+    verdicts: BTreeMap<(AvroId, AvroId), AvroCheckResult>,
+    path: Vec<AvroPathSegment>,
     /// True while the branches of a union are being tried, when a mismatch is not reported.
-    is_trying: bool,
+    is_speculative: bool,
     found: Vec<Incompatibility>,
     budget: &'a mut WorkBudget,
 }
@@ -59,9 +59,9 @@ impl AvroComparison<'_> {
         use AvroKind::*;
         self.budget.spend(1)?;
         match (&self.reader[reader].kind, &self.writer[writer].kind) {
-            (Union(_), _) | (_, Union(_)) => self.remembered(reader, writer),
+            (Union(_), _) | (_, Union(_)) => self.check_memoized(reader, writer),
             (Array(_), Array(_)) | (Map(_), Map(_)) | (Record(_), Record(_)) => self.nested(reader, writer),
-            (Enum(_), Enum(_)) | (Fixed(_), Fixed(_)) => self.remembered(reader, writer),
+            (Enum(_), Enum(_)) | (Fixed(_), Fixed(_)) => self.check_memoized(reader, writer),
             (Long, Int) | (Float, Int | Long) | (Double, Int | Long | Float) | (Bytes, String) | (String, Bytes) => {
                 Ok(true)
             }
@@ -79,20 +79,20 @@ impl AvroComparison<'_> {
     /// contains another.
     fn nested(&mut self, reader: AvroId, writer: AvroId) -> Result<bool, SchemaError> {
         self.budget.enter()?;
-        let fits = self.remembered(reader, writer);
+        let fits = self.check_memoized(reader, writer);
         self.budget.leave();
         fits
     }
 
-    fn remembered(&mut self, reader: AvroId, writer: AvroId) -> Result<bool, SchemaError> {
-        let failure = if self.is_trying { AvroVerdict::Fails } else { AvroVerdict::Explained };
+    fn check_memoized(&mut self, reader: AvroId, writer: AvroId) -> Result<bool, SchemaError> {
+        let failure = if self.is_speculative { AvroCheckResult::Fails } else { AvroCheckResult::Explained };
         let meanwhile = match self.verdicts.get(&(reader, writer)) {
-            Some(AvroVerdict::Fits) => return Ok(true),
-            Some(AvroVerdict::Fails) if !self.is_trying => failure,
+            Some(AvroCheckResult::Fits) => return Ok(true),
+            Some(AvroCheckResult::Fails) if !self.is_speculative => failure,
             Some(_) => return Ok(false),
-            None => AvroVerdict::Fits,
+            None => AvroCheckResult::Fits,
         };
-        self.budget.spend(VERDICT_STEPS)?;
+        self.budget.spend(CACHE_RESULT_STEPS)?;
         self.verdicts.insert((reader, writer), meanwhile);
         let fits = self.judge(reader, writer)?;
         if !fits {
@@ -104,7 +104,7 @@ impl AvroComparison<'_> {
     fn judge(&mut self, reader: AvroId, writer: AvroId) -> Result<bool, SchemaError> {
         let ours = &self.reader[reader];
         let theirs = &self.writer[writer];
-        let mut fits = self.is_named_alike(ours, theirs)?
+        let mut fits = self.names_match(ours, theirs)?
             || self.mismatch("NAME_MISMATCH", Some("name"), |path| {
                 let more = format!("expected: {}", clipped(theirs.label()));
                 (format!("The name of the schema has changed (path '{path}')"), more)
@@ -112,19 +112,21 @@ impl AvroComparison<'_> {
         match (&ours.kind, &theirs.kind) {
             (kind, AvroKind::Union(branches)) => {
                 for (at, &branch) in branches.iter().enumerate() {
-                    fits &= self.below(AvroStep::Place(at), |this| match kind {
-                        AvroKind::Union(_) => Ok(this.tries(reader, branch)? || this.missing_branch(branch)),
+                    fits &= self.below(AvroPathSegment::Place(at), |this| match kind {
+                        AvroKind::Union(_) => Ok(this.try_match(reader, branch)? || this.missing_branch(branch)),
                         _ => this.pair(reader, branch),
                     })?;
                 }
             }
-            (AvroKind::Union(branches), _) => fits = self.some_branch(branches, writer)? || self.missing_branch(writer),
+            (AvroKind::Union(branches), _) => {
+                fits = self.any_branch_matches(branches, writer)? || self.missing_branch(writer)
+            }
             (AvroKind::Array(a), AvroKind::Array(b)) => fits = self.inner("items", *a, *b)?,
             (AvroKind::Map(a), AvroKind::Map(b)) => fits = self.inner("values", *a, *b)?,
             (AvroKind::Record(a), AvroKind::Record(b)) => {
-                self.path.push(AvroStep::Key("fields"));
+                self.path.push(AvroPathSegment::Key("fields"));
                 for (at, field) in a.fields.iter().enumerate() {
-                    fits &= self.below(AvroStep::Place(at), |this| this.field(field, b, writer))?;
+                    fits &= self.below(AvroPathSegment::Place(at), |this| this.field(field, b, writer))?;
                 }
                 self.path.pop();
             }
@@ -141,18 +143,18 @@ impl AvroComparison<'_> {
     }
 
     /// True if the names match, directly or through an alias, or if either type is unnamed.
-    fn is_named_alike(&mut self, ours: &AvroNode, theirs: &AvroNode) -> Result<bool, SchemaError> {
+    fn names_match(&mut self, ours: &AvroNode, theirs: &AvroNode) -> Result<bool, SchemaError> {
         let (Some(ours), Some(theirs)) = (&ours.naming, &theirs.naming) else { return Ok(true) };
         self.budget.spend(ours.full_name.len() / 64 + (1 + ours.aliases.len()) * (1 + theirs.full_name.len() / 64))?;
         Ok(split_name(&ours.full_name).1 == split_name(&theirs.full_name).1 || ours.aliases.contains(&theirs.full_name))
     }
 
-    fn some_branch(&mut self, branches: &[AvroId], writer: AvroId) -> Result<bool, SchemaError> {
+    fn any_branch_matches(&mut self, branches: &[AvroId], writer: AvroId) -> Result<bool, SchemaError> {
         let ours = self.reader;
         let theirs = &self.writer[writer];
         let is_wide = branches.len() > BRANCHES_SEARCHED_MAX;
         for &branch in branches {
-            if (!is_wide || self.is_named_alike(&ours[branch], theirs)?) && self.tries(branch, writer)? {
+            if (!is_wide || self.names_match(&ours[branch], theirs)?) && self.try_match(branch, writer)? {
                 return Ok(true);
             }
         }
@@ -205,18 +207,18 @@ impl AvroComparison<'_> {
             }))
     }
 
-    fn tries(&mut self, reader: AvroId, writer: AvroId) -> Result<bool, SchemaError> {
-        let before = std::mem::replace(&mut self.is_trying, true);
+    fn try_match(&mut self, reader: AvroId, writer: AvroId) -> Result<bool, SchemaError> {
+        let before = std::mem::replace(&mut self.is_speculative, true);
         let fits = self.pair(reader, writer);
-        self.is_trying = before;
+        self.is_speculative = before;
         fits
     }
 
     fn inner(&mut self, key: &'static str, reader: AvroId, writer: AvroId) -> Result<bool, SchemaError> {
-        self.below(AvroStep::Key(key), |this| this.pair(reader, writer))
+        self.below(AvroPathSegment::Key(key), |this| this.pair(reader, writer))
     }
 
-    fn below<T>(&mut self, step: AvroStep, work: impl FnOnce(&mut Self) -> T) -> T {
+    fn below<T>(&mut self, step: AvroPathSegment, work: impl FnOnce(&mut Self) -> T) -> T {
         self.path.push(step);
         let result = work(self);
         self.path.pop();
@@ -231,7 +233,7 @@ impl AvroComparison<'_> {
         key: Option<&str>,
         words: impl FnOnce(&str) -> (String, String),
     ) -> bool {
-        !self.is_trying && self.report(name, key, words)
+        !self.is_speculative && self.report(name, key, words)
     }
 
     /// Reports an incompatibility. `words` builds the description and the additional information from the path, which
@@ -239,8 +241,8 @@ impl AvroComparison<'_> {
     fn report(&mut self, name: &'static str, key: Option<&str>, words: impl FnOnce(&str) -> (String, String)) -> bool {
         if self.found.len() < Incompatibility::COUNT_MAX {
             let steps = self.path.iter().map(|step| match step {
-                AvroStep::Key(key) => (*key).to_owned(),
-                AvroStep::Place(at) => at.to_string(),
+                AvroPathSegment::Key(key) => (*key).to_owned(),
+                AvroPathSegment::Place(at) => at.to_string(),
             });
             let path = Vec::from_iter(steps.chain(key.map(str::to_owned))).join("/");
             let (description, additional) = words(&format!("/{}", clipped(&path)));

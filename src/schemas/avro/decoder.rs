@@ -30,7 +30,8 @@ pub(super) fn decode(
 ) -> Result<(), SchemaError> {
     let start = out.len();
     let text_bytes_max = TEXT_BYTES_FREE + TEXT_BYTES_PER_BYTE * payload.len();
-    let mut decoder = AvroDecoder { types, logical, rest: payload, out, start, text_bytes_max, paid_bytes: 0, budget };
+    let mut decoder =
+        AvroDecoder { types, logical, rest: payload, out, start, text_bytes_max, charged_bytes: 0, budget };
     let result = match types[types.root].kind {
         // When the whole schema is `bytes`, Confluent's serializers omit the length prefix.
         AvroKind::Bytes => decoder.bytes(types.root, payload.len()),
@@ -47,7 +48,7 @@ struct AvroDecoder<'a> {
     /// Where this record's text begins in `out`.
     start: usize,
     text_bytes_max: usize,
-    paid_bytes: usize,
+    charged_bytes: usize,
     budget: &'a mut WorkBudget,
 }
 
@@ -178,7 +179,7 @@ impl<'a> AvroDecoder<'a> {
                 self.text_bytes_max
             )));
         }
-        let unpaid = text_bytes - std::mem::replace(&mut self.paid_bytes, text_bytes);
+        let unpaid = text_bytes - std::mem::replace(&mut self.charged_bytes, text_bytes);
         self.budget.spend_text(unpaid)
     }
 

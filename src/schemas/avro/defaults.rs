@@ -15,18 +15,18 @@ pub(super) const NOT_FINITE: [&str; 3] = ["NaN", "Infinity", "-Infinity"];
 
 /// Rewrites each number as Jackson would print it after parsing: a number with a fraction or an exponent becomes a
 /// `double`.
-pub(super) fn respell_numbers(json: &mut Json) {
+pub(super) fn normalize_numbers(json: &mut Json) {
     match json {
         Json::Number(text) if text == "-0" => *text = "0".into(),
         Json::Number(text) if text.contains(['.', 'e', 'E']) => *json = double(text.parse().unwrap_or_default()),
-        Json::Array(items) => items.iter_mut().for_each(respell_numbers),
-        Json::Object(members) => members.iter_mut().for_each(|(_, value)| respell_numbers(value)),
+        Json::Array(items) => items.iter_mut().for_each(normalize_numbers),
+        Json::Object(members) => members.iter_mut().for_each(|(_, value)| normalize_numbers(value)),
         _ => {}
     }
 }
 
 /// Reads the default of a field of this kind. The default of a float or double may be written as a string.
-pub(super) fn as_read(value: &Json, kind: &AvroKind) -> Json {
+pub(super) fn read_default(value: &Json, kind: &AvroKind) -> Json {
     let (Json::String(text), AvroKind::Float | AvroKind::Double) = (value, kind) else { return value.clone() };
     let text = text.trim_matches(|one| one <= ' ');
     let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);

@@ -18,13 +18,13 @@ pub(super) struct AvroEncoder<'a> {
     pub input: AvroInput<'a>,
     pub out: &'a mut Vec<u8>,
     /// The path to the rejected value, innermost segment first.
-    pub failed_in: Vec<String>,
+    pub error_path: Vec<String>,
     pub budget: &'a mut WorkBudget,
 }
 
 impl<'a> AvroEncoder<'a> {
     pub fn new(types: &'a AvroTypes, input: AvroInput<'a>, out: &'a mut Vec<u8>, budget: &'a mut WorkBudget) -> Self {
-        AvroEncoder { types, input, out, failed_in: Vec::new(), budget }
+        AvroEncoder { types, input, out, error_path: Vec::new(), budget }
     }
 
     /// Appends a whole record. The error names the path of the value that does not fit.
@@ -37,7 +37,7 @@ impl<'a> AvroEncoder<'a> {
             return self.code_points(text);
         }
         self.value(root, value).map_err(|error| {
-            let path: String = self.failed_in.iter().rev().map(|part| format!("/{part}")).collect();
+            let path: String = self.error_path.iter().rev().map(|part| format!("/{part}")).collect();
             if path.is_empty() { error } else { SchemaError(format!("at {}: {error}", clipped(&path))) }
         })
     }
@@ -54,8 +54,8 @@ impl<'a> AvroEncoder<'a> {
             (AvroKind::Boolean, Json::Bool(flag)) => self.out.push(u8::from(*flag)),
             (AvroKind::Int, _) => self.long(integer(value).filter(|&n| i32::try_from(n).is_ok()).ok_or_else(misfit)?),
             (AvroKind::Long, _) => self.long(integer(value).ok_or_else(misfit)?),
-            (AvroKind::Float, _) => self.out.extend(fraction::<f32>(value).ok_or_else(misfit)?.to_le_bytes()),
-            (AvroKind::Double, _) => self.out.extend(fraction::<f64>(value).ok_or_else(misfit)?.to_le_bytes()),
+            (AvroKind::Float, _) => self.out.extend(parse_floating::<f32>(value).ok_or_else(misfit)?.to_le_bytes()),
+            (AvroKind::Double, _) => self.out.extend(parse_floating::<f64>(value).ok_or_else(misfit)?.to_le_bytes()),
             (AvroKind::String, Json::String(text)) => self.string(text)?,
             (AvroKind::Bytes, Json::String(text)) => {
                 self.count(text.chars().count());
@@ -72,7 +72,7 @@ impl<'a> AvroEncoder<'a> {
             (AvroKind::Array(item), Json::Array(items)) => {
                 self.begin_block(items.len());
                 for (at, value) in items.iter().enumerate() {
-                    self.value(*item, value).inspect_err(|_| self.failed_in.push(at.to_string()))?;
+                    self.value(*item, value).inspect_err(|_| self.error_path.push(at.to_string()))?;
                 }
                 self.count(0);
             }
@@ -142,7 +142,7 @@ impl<'a> AvroEncoder<'a> {
     }
 
     pub fn member(&mut self, key: &str, id: AvroId, value: &Json) -> Result<(), SchemaError> {
-        self.value(id, value).inspect_err(|_| self.failed_in.push(clipped(key).into()))
+        self.value(id, value).inspect_err(|_| self.error_path.push(clipped(key).into()))
     }
 
     pub fn string(&mut self, text: &str) -> Result<(), SchemaError> {
@@ -192,7 +192,7 @@ fn integer(value: &Json) -> Option<i64> {
 }
 
 /// Reads a float or double. Non-finite values are strings, as the decoder writes them.
-fn fraction<F: std::str::FromStr>(value: &Json) -> Option<F> {
+fn parse_floating<F: std::str::FromStr>(value: &Json) -> Option<F> {
     match value {
         Json::Number(text) => text.parse().ok(),
         Json::String(text) if NOT_FINITE.contains(&text.as_str()) => text.parse().ok(),

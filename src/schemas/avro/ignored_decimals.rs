@@ -74,13 +74,13 @@ fn fault(json: &Json, is_field: bool) -> Option<String> {
     match (name, json.get("type")?.as_str()?) {
         ("big-decimal", "bytes") => None,
         ("big-decimal", other) => Some(format!("big-decimal requires the type bytes, not {}", clipped(other))),
-        (_, "bytes") => parameter_fault(json, i32::MAX.into()),
-        (_, "fixed") => parameter_fault(json, fixed_digits_max(json.get("size")?.as_i64()?.try_into().ok()?)),
+        (_, "bytes") => parameter_error(json, i32::MAX.into()),
+        (_, "fixed") => parameter_error(json, fixed_digits_max(json.get("size")?.as_i64()?.try_into().ok()?)),
         (_, other) => Some(format!("decimal requires the type bytes or fixed, not {}", clipped(other))),
     }
 }
 
-fn parameter_fault(json: &Json, digits_max: i64) -> Option<String> {
+fn parameter_error(json: &Json, digits_max: i64) -> Option<String> {
     let quoted = ["precision", "scale"].into_iter().filter_map(|key| {
         let number: i64 = json.get(key)?.as_str()?.trim().parse().ok()?;
         Some((key, format!(r#""{key}": {number}"#)))

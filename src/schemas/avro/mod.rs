@@ -29,7 +29,7 @@ use types::{AvroKind, AvroTypes};
 
 use crate::budget::WorkBudget;
 use crate::json::Json;
-use crate::terms::{Incompatibility, JsonStyle, Referenced, SchemaError, Strictness};
+use crate::terms::{Incompatibility, JsonStyle, ReferencedSchema, SchemaError, Strictness};
 
 /// An Avro schema, including the types of all the schemas that it references.
 pub(crate) struct AvroSchema(AvroTypes);
@@ -44,7 +44,7 @@ pub(crate) struct AvroCodec {
 impl AvroSchema {
     pub(crate) fn parse(
         text: &str,
-        references: &[Referenced<'_>],
+        references: &[ReferencedSchema<'_>],
         strictness: Strictness,
         budget: &mut WorkBudget,
     ) -> Result<Self, SchemaError> {

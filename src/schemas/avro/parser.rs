@@ -12,7 +12,7 @@ use super::types::{
 };
 use crate::budget::WorkBudget;
 use crate::json::Json;
-use crate::terms::{Referenced, SchemaError, Strictness};
+use crate::terms::{ReferencedSchema, SchemaError, Strictness};
 
 /// Java keeps none of these keys as an attribute, whatever the kind of the type.
 const TYPE_KEYS: [&str; 10] =
@@ -25,12 +25,12 @@ const NODE_STEPS: usize = 16;
 
 pub(super) fn parse(
     text: &str,
-    references: &[Referenced<'_>],
+    references: &[ReferencedSchema<'_>],
     strictness: Strictness,
     budget: &mut WorkBudget,
 ) -> Result<AvroTypes, SchemaError> {
     let mut parser = AvroParser { types: AvroTypes::default(), open: Vec::new(), is_new: false, budget };
-    for Referenced { name, text } in references {
+    for ReferencedSchema { name, text } in references {
         let root = parser.text(text).map_err(|error| SchemaError(format!("in reference {name}: {error}")))?;
         parser.types.referenced.push(root);
     }
@@ -59,7 +59,7 @@ impl AvroParser<'_> {
     fn text(&mut self, text: &str) -> Result<AvroId, SchemaError> {
         self.budget.spend(text.len() / 4)?;
         let mut json = Json::parse_commented(text)?;
-        defaults::respell_numbers(&mut json);
+        defaults::normalize_numbers(&mut json);
         self.any_type(&json, "")
     }
 
@@ -74,11 +74,11 @@ impl AvroParser<'_> {
         let part = |key, lack| json.get(key).ok_or_else(|| refusal_of(lack, json));
         let kind = match (name, AvroKind::primitive(name)) {
             (_, Some(primitive)) => primitive,
-            _ if json.as_str().is_some() => return self.mention(name, namespace),
+            _ if json.as_str().is_some() => return self.type_reference(name, namespace),
             ("array", _) => AvroKind::Array(self.any_type(part("items", "Array has no items type")?, namespace)?),
             ("map", _) => AvroKind::Map(self.any_type(part("values", "Map has no values type")?, namespace)?),
             ("record" | "error" | "enum" | "fixed", _) => return self.definition(name, json, namespace),
-            _ => return self.mention(name, namespace),
+            _ => return self.type_reference(name, namespace),
         };
         Ok(self.add(AvroNode { kind, naming: None, attributes: attributes(json, &TYPE_KEYS) }))
     }
@@ -100,7 +100,7 @@ impl AvroParser<'_> {
 
     /// Resolves a type name: to a type in the namespace, else to one without a namespace, else to one that is yet to be
     /// defined.
-    fn mention(&mut self, name: &str, namespace: &str) -> Result<AvroId, SchemaError> {
+    fn type_reference(&mut self, name: &str, namespace: &str) -> Result<AvroId, SchemaError> {
         let full_name = if name.contains('.') { name.to_owned() } else { join_name(namespace, name) };
         self.budget.spend(name_steps(&full_name))?;
         let candidates = [full_name.as_str(), name].map(|name| self.types.named.get(name).copied());
@@ -144,7 +144,7 @@ impl AvroParser<'_> {
         let node = AvroNode { kind, naming: Some(naming.into()), attributes };
         if !is_defined(&self.types[id]) {
             self.types.nodes[id] = node;
-        } else if !self.is_repetition(&self.types[id], &node) {
+        } else if !self.is_same_definition(&self.types[id], &node) {
             return Err(refusal("Can't redefine", node.label()));
         }
         Ok(id)
@@ -202,7 +202,7 @@ impl AvroParser<'_> {
             name: name.to_owned(),
             type_id,
             doc: text_of(json, "doc").map(str::to_owned),
-            default: json.get("default").map(|value| defaults::as_read(value, &self.types[type_id].kind)),
+            default: json.get("default").map(|value| defaults::read_default(value, &self.types[type_id].kind)),
             order,
             aliases: distinct(&aliases_of(json)?),
             attributes: attributes(json, &FIELD_KEYS),
@@ -233,11 +233,11 @@ impl AvroParser<'_> {
 
     /// Whether a second definition of a name is identical to the first, except for docs and aliases. The named types in
     /// it have already been compared with their own first definitions.
-    fn is_repetition(&self, first: &AvroNode, second: &AvroNode) -> bool {
+    fn is_same_definition(&self, first: &AvroNode, second: &AvroNode) -> bool {
         let is_same = |a: &AvroId, b: &AvroId| {
             let first = &self.types[*a];
             let second = &self.types[*b];
-            a == b || (first.naming.is_none() && second.naming.is_none() && self.is_repetition(first, second))
+            a == b || (first.naming.is_none() && second.naming.is_none() && self.is_same_definition(first, second))
         };
         // A normalized schema repeats a referenced type with its defaults formatted differently.
         let is_same_field = |a: &AvroField, b: &AvroField| {
@@ -250,8 +250,8 @@ impl AvroParser<'_> {
         defaults::are_equal(&first.attributes, &second.attributes)
             && match (&first.kind, &second.kind) {
                 (AvroKind::Array(a), AvroKind::Array(b)) | (AvroKind::Map(a), AvroKind::Map(b)) => is_same(a, b),
-                (AvroKind::Union(a), AvroKind::Union(b)) => are_pairwise(a, b, is_same),
-                (AvroKind::Record(a), AvroKind::Record(b)) => are_pairwise(&a.fields, &b.fields, is_same_field),
+                (AvroKind::Union(a), AvroKind::Union(b)) => all_pairs_match(a, b, is_same),
+                (AvroKind::Record(a), AvroKind::Record(b)) => all_pairs_match(&a.fields, &b.fields, is_same_field),
                 (AvroKind::Enum(a), AvroKind::Enum(b)) => a.symbols == b.symbols,
                 (AvroKind::Fixed(a), AvroKind::Fixed(b)) => a == b,
                 (a, b) => a.name() == b.name(),
@@ -290,7 +290,7 @@ fn is_defined(node: &AvroNode) -> bool {
     !matches!(node.kind, AvroKind::Null)
 }
 
-fn are_pairwise<T>(a: &[T], b: &[T], is_same: impl Fn(&T, &T) -> bool) -> bool {
+fn all_pairs_match<T>(a: &[T], b: &[T], is_same: impl Fn(&T, &T) -> bool) -> bool {
     a.len() == b.len() && a.iter().zip(b).all(|(a, b)| is_same(a, b))
 }
 

@@ -29,12 +29,12 @@ pub(super) enum AvroForm {
 pub(super) fn print(types: &AvroTypes, form: AvroForm, budget: &mut WorkBudget) -> Result<String, SchemaError> {
     let is_for_storing = matches!(form, AvroForm::Stored | AvroForm::Normalized);
     budget.spend(types.nodes.len() / 16)?;
-    let mut marks = vec![AvroMark::default(); types.nodes.len()];
+    let mut marks = vec![AvroNamedTypeState::default(); types.nodes.len()];
     if is_for_storing {
         marks[..types.first_own].iter_mut().for_each(|mark| mark.is_defined = true);
-        types.referenced.iter().for_each(|&id| marks[id].is_begun = true);
+        types.referenced.iter().for_each(|&id| marks[id].is_started = true);
     }
-    let mut printer = AvroPrinter { types, form, marks, out: String::new(), paid_bytes: 0, budget };
+    let mut printer = AvroPrinter { types, form, marks, out: String::new(), charged_bytes: 0, budget };
     printer.any_type(types.root, "")?;
     let text = printer.out;
     // A type is defined where it is first used, so a flat list of types can become deeply nested text.
@@ -49,17 +49,17 @@ pub(super) fn print(types: &AvroTypes, form: AvroForm, budget: &mut WorkBudget) 
 
 /// What a parser would know about a named type from the text printed so far.
 #[derive(Clone, Copy, Default)]
-struct AvroMark {
-    is_begun: bool,
+struct AvroNamedTypeState {
+    is_started: bool,
     is_defined: bool,
 }
 
 struct AvroPrinter<'a> {
     types: &'a AvroTypes,
     form: AvroForm,
-    marks: Vec<AvroMark>,
+    marks: Vec<AvroNamedTypeState>,
     out: String,
-    paid_bytes: usize,
+    charged_bytes: usize,
     budget: &'a mut WorkBudget,
 }
 
@@ -69,13 +69,13 @@ impl AvroPrinter<'_> {
         self.budget.enter()?;
         let result = match &node.naming {
             None => self.unnamed(node, namespace),
-            Some(naming) if self.marks[id].is_begun => self.mention(id, &naming.full_name, namespace),
+            Some(naming) if self.marks[id].is_started => self.type_reference(id, &naming.full_name, namespace),
             Some(naming) => self.definition(id, naming, namespace),
         };
         self.budget.leave();
         result?;
-        let steps = (self.out.len() - self.paid_bytes) / 4;
-        self.paid_bytes += 4 * steps;
+        let steps = (self.out.len() - self.charged_bytes) / 4;
+        self.charged_bytes += 4 * steps;
         self.budget.spend(steps)
     }
 
@@ -100,7 +100,7 @@ impl AvroPrinter<'_> {
         Ok(())
     }
 
-    fn mention(&mut self, id: AvroId, full_name: &str, namespace: &str) -> Result<(), SchemaError> {
+    fn type_reference(&mut self, id: AvroId, full_name: &str, namespace: &str) -> Result<(), SchemaError> {
         self.budget.spend(name_steps(namespace) + name_steps(full_name))?;
         let mark = |name: &str| self.types.named.get(name).map(|&id| self.marks[id]).unwrap_or_default();
         let mut name = relative_name(full_name, namespace);
@@ -109,7 +109,7 @@ impl AvroPrinter<'_> {
         }
         if !full_name.contains('.') && !namespace.is_empty() && self.form != AvroForm::Identity {
             let rival = mark(&join_name(namespace, name));
-            if rival.is_defined || (rival.is_begun && !self.marks[id].is_defined) {
+            if rival.is_defined || (rival.is_started && !self.marks[id].is_defined) {
                 let name = clipped(name);
                 let namespace = clipped(namespace);
                 return Err(SchemaError(format!(
@@ -125,7 +125,7 @@ impl AvroPrinter<'_> {
     fn definition(&mut self, id: AvroId, naming: &AvroNaming, enclosing: &str) -> Result<(), SchemaError> {
         let node = &self.types[id];
         let (namespace, name) = split_name(&naming.full_name);
-        self.marks[id].is_begun = true;
+        self.marks[id].is_started = true;
         let is_error = matches!(&node.kind, AvroKind::Record(record) if record.is_error) && !self.is_sorted();
         self.open("type", if is_error { "error" } else { node.kind.name() });
         self.text("name", Some(name));

@@ -110,7 +110,7 @@ impl AvroEncoder<'_> {
                 failure = Some(failed);
             }
         }
-        let candidates = branches.iter().enumerate().filter(|(_, id)| self.takes_shape(**id, JsonShape::of(value)));
+        let candidates = branches.iter().enumerate().filter(|(_, id)| self.accepts_shape(**id, JsonShape::of(value)));
         let candidates: Vec<_> = candidates.collect();
         self.budget.spend(branches.len() / 4)?;
         let mut fitting = Vec::new();
@@ -128,7 +128,7 @@ impl AvroEncoder<'_> {
         match (&fitting[..], failure) {
             ([_], _) => Ok(()),
             ([], Some((why, path))) => {
-                self.failed_in = path;
+                self.error_path = path;
                 Err(why)
             }
             ([], None) => {
@@ -156,11 +156,11 @@ impl AvroEncoder<'_> {
             self.out.truncate(start);
             // Charge for the time spent building the error. The caller checks whether the budget is exhausted.
             _ = self.budget.spend(FAILED_ATTEMPT_STEPS);
-            (why, std::mem::take(&mut self.failed_in))
+            (why, std::mem::take(&mut self.error_path))
         })
     }
 
-    fn takes_shape(&self, id: AvroId, shape: JsonShape) -> bool {
+    fn accepts_shape(&self, id: AvroId, shape: JsonShape) -> bool {
         let logical = if let AvroInput::Readable(logical) = self.input { logical[id] } else { None };
         shape.fits(&self.types[id].kind, logical)
     }

@@ -1,7 +1,7 @@
 //! Tests of Avro schemas and records. Test inputs use single quotes in place of JSON's double quotes.
 
 use crate::json::Json;
-use crate::{ComparisonPolicy, Incompatibility, ParsedSchema, Referenced, STACK_BYTES, SchemaError, SchemaType};
+use crate::{ComparisonPolicy, Incompatibility, ParsedSchema, ReferencedSchema, STACK_BYTES, SchemaError, SchemaType};
 use crate::{Strictness, WorkBudget};
 
 const ADDRESS: &str = "{'type':'record','name':'Address','namespace':'geo','fields':[{'name':'kind','type':\
@@ -13,7 +13,7 @@ fn quoted(text: &str) -> String {
 
 fn parse_with(text: &str, references: &[&str], strictness: Strictness) -> Result<ParsedSchema, SchemaError> {
     let texts: Vec<_> = references.iter().map(|text| quoted(text)).collect();
-    let references: Vec<_> = texts.iter().map(|text| Referenced { name: "other", text }).collect();
+    let references: Vec<_> = texts.iter().map(|text| ReferencedSchema { name: "other", text }).collect();
     ParsedSchema::parse(SchemaType::Avro, &quoted(text), &references, strictness, &mut WorkBudget::default())
 }
 

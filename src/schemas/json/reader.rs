@@ -33,9 +33,9 @@ impl JsonReader<'_> {
     fn value(&mut self, depth: usize) -> Result<Json, SchemaError> {
         self.values += 1;
         match self.next_token()? {
-            _ if self.values > Json::VALUES_MAX => Err(self.beyond(Json::VALUES_MAX, "values")),
+            _ if self.values > Json::VALUES_MAX => Err(self.limit_error(Json::VALUES_MAX, "values")),
             Some(b'[' | b'{') if depth == Json::DEPTH_MAX => {
-                Err(self.beyond(Json::DEPTH_MAX, "levels of nested arrays and objects"))
+                Err(self.limit_error(Json::DEPTH_MAX, "levels of nested arrays and objects"))
             }
             Some(b'[') => self.array(depth + 1),
             Some(b'{') => self.object(depth + 1),
@@ -65,7 +65,7 @@ impl JsonReader<'_> {
             let member = (self.key()?, self.value(depth)?);
             self.members.push(member);
         }
-        Ok(Json::Object(without_repeated_keys(self.members.drain(start..).collect())))
+        Ok(Json::Object(without_duplicate_keys(self.members.drain(start..).collect())))
     }
 
     /// Consumes the comma before an item, or the closing bracket. Returns true if an item follows.
@@ -150,7 +150,7 @@ impl JsonReader<'_> {
             self.digits()?;
         }
         if self.at - start > Json::NUMBER_BYTES_MAX {
-            return Err(self.beyond(Json::NUMBER_BYTES_MAX, "characters in a number"));
+            return Err(self.limit_error(Json::NUMBER_BYTES_MAX, "characters in a number"));
         }
         Ok(Json::Number(self.text[start..self.at].to_owned()))
     }
@@ -197,7 +197,7 @@ impl JsonReader<'_> {
         }
     }
 
-    fn beyond(&self, limit: usize, what: &str) -> SchemaError {
+    fn limit_error(&self, limit: usize, what: &str) -> SchemaError {
         self.error(&format!("there are more than {limit} {what}"))
     }
 
@@ -215,7 +215,7 @@ fn code_unit(bytes: &[u8]) -> Option<u32> {
     digits.iter().try_fold(0, |code, &digit| Some(code * 16 + (digit as char).to_digit(16)?))
 }
 
-fn without_repeated_keys(mut members: Vec<(String, Json)>) -> Vec<(String, Json)> {
+fn without_duplicate_keys(mut members: Vec<(String, Json)>) -> Vec<(String, Json)> {
     let is_new = |at: usize| members[..at].iter().all(|(key, _)| *key != members[at].0);
     if members.len() <= 16 && (1..members.len()).all(is_new) {
         return members;

@@ -27,7 +27,7 @@ pub(super) type JsonCheck<T = ()> = Result<T, JsonStop>;
 type JsonPair = (usize, usize, bool);
 
 #[derive(Clone, Copy)]
-enum JsonVerdict {
+enum JsonCheckResult {
     Final(bool),
     /// Compatible, provided that the pairs still being compared are. The number is the pair's index in the trail.
     Assumed(usize),
@@ -49,11 +49,11 @@ pub(super) struct JsonComparison<'a> {
     pub budget: &'a mut WorkBudget,
     is_swapped: bool,
     policy: ComparisonPolicy,
-    verdicts: HashMap<JsonPair, JsonVerdict>,
+    verdicts: HashMap<JsonPair, JsonCheckResult>,
     /// The pairs without a final result, oldest first, each with whether another pair has relied on it.
     trail: Vec<(JsonPair, bool)>,
     /// The lowest index in the trail that the current pair has relied on.
-    oldest_relied: usize,
+    oldest_assumed: usize,
     report: Option<Box<JsonReport>>,
     patterns: HashMap<&'a str, SchemaPattern>,
 }
@@ -72,7 +72,7 @@ pub(super) fn compare(
         policy,
         verdicts: HashMap::new(),
         trail: Vec::new(),
-        oldest_relied: usize::MAX,
+        oldest_assumed: usize::MAX,
         report: Some(Box::default()),
         patterns: HashMap::new(),
     };
@@ -94,7 +94,7 @@ impl<'a> JsonComparison<'a> {
     }
 
     /// Records a change at the path `at`, relative to the current pair.
-    pub fn differ(&mut self, at: &[&str], error_type: &'static str) -> JsonCheck {
+    pub fn record_difference(&mut self, at: &[&str], error_type: &'static str) -> JsonCheck {
         if self.policy == ComparisonPolicy::Lenient && LENIENT_CHANGES.contains(&error_type) {
             return Ok(());
         }
@@ -137,18 +137,18 @@ impl<'a> JsonComparison<'a> {
         let new = self.reader.followed(new);
         let pair = (old.index, new.index, self.is_swapped);
         match self.verdicts.get(&pair) {
-            Some(&JsonVerdict::Final(fits)) => return Ok(fits),
-            Some(&JsonVerdict::Assumed(place)) => {
+            Some(&JsonCheckResult::Final(fits)) => return Ok(fits),
+            Some(&JsonCheckResult::Assumed(place)) => {
                 self.trail[place].1 = true;
-                self.oldest_relied = self.oldest_relied.min(place);
+                self.oldest_assumed = self.oldest_assumed.min(place);
                 return Ok(true);
             }
             None => self.budget.spend(4)?,
         }
         let place = self.trail.len();
         self.trail.push((pair, false));
-        self.verdicts.insert(pair, JsonVerdict::Assumed(place));
-        let relied_before = std::mem::replace(&mut self.oldest_relied, usize::MAX);
+        self.verdicts.insert(pair, JsonCheckResult::Assumed(place));
+        let relied_before = std::mem::replace(&mut self.oldest_assumed, usize::MAX);
         let report = self.report.take();
         let outcome = self.apply_rules(old, new);
         self.report = report;
@@ -156,12 +156,12 @@ impl<'a> JsonComparison<'a> {
             return Err(error);
         }
         self.settle(place, outcome.is_ok());
-        self.oldest_relied = self.oldest_relied.min(relied_before);
+        self.oldest_assumed = self.oldest_assumed.min(relied_before);
         Ok(outcome.is_ok())
     }
 
     /// Whether the writer's node reads what the reader's node allows.
-    pub fn fits_swapped(&mut self, old: JsonNodeId, new: JsonNodeId) -> Result<bool, SchemaError> {
+    pub fn is_reverse_compatible(&mut self, old: JsonNodeId, new: JsonNodeId) -> Result<bool, SchemaError> {
         self.swap();
         let fits = self.fits(new, old);
         self.swap();
@@ -187,18 +187,18 @@ impl<'a> JsonComparison<'a> {
     fn settle(&mut self, place: usize, fits: bool) {
         let (pair, is_relied_on) = self.trail[place];
         let is_refuted = is_relied_on && !fits;
-        if is_refuted || self.oldest_relied >= place {
+        if is_refuted || self.oldest_assumed >= place {
             for (later, _) in self.trail.drain(place..) {
                 match self.verdicts.get(&later) {
-                    Some(JsonVerdict::Assumed(_)) if is_refuted => self.verdicts.remove(&later),
-                    Some(JsonVerdict::Assumed(_)) => self.verdicts.insert(later, JsonVerdict::Final(true)),
+                    Some(JsonCheckResult::Assumed(_)) if is_refuted => self.verdicts.remove(&later),
+                    Some(JsonCheckResult::Assumed(_)) => self.verdicts.insert(later, JsonCheckResult::Final(true)),
                     _ => None,
                 };
             }
-            self.oldest_relied = usize::MAX;
+            self.oldest_assumed = usize::MAX;
         }
         if !fits {
-            self.verdicts.insert(pair, JsonVerdict::Final(false));
+            self.verdicts.insert(pair, JsonCheckResult::Final(false));
         }
     }
 

@@ -31,7 +31,7 @@ pub(super) enum JsonDraft {
 
 /// A value in one of the documents.
 #[derive(Clone, Copy)]
-pub(super) struct JsonPlace<'a> {
+pub(super) struct JsonSchemaLocation<'a> {
     pub json: &'a Json,
     /// The draft of its document.
     pub draft: JsonDraft,
@@ -41,7 +41,7 @@ pub(super) struct JsonPlace<'a> {
 /// A document, or a part of one that has an `$id`.
 struct JsonScope<'a> {
     base: String,
-    top: JsonPlace<'a>,
+    top: JsonSchemaLocation<'a>,
     /// The scope of the whole document.
     document: usize,
 }
@@ -53,13 +53,13 @@ pub(super) struct JsonDocuments<'a> {
     /// The references, indexed both by name as given and by URI.
     scopes_by_name: HashMap<String, usize>,
     scopes_by_id: HashMap<String, usize>,
-    anchors: HashMap<(usize, String), JsonPlace<'a>>,
+    anchors: HashMap<(usize, String), JsonSchemaLocation<'a>>,
     /// A member index for each object that a JSON pointer has traversed, keyed by the object's address.
     members: HashMap<usize, HashMap<&'a str, &'a Json>>,
     has_meta_schemas: bool,
 }
 
-impl<'a> JsonPlace<'a> {
+impl<'a> JsonSchemaLocation<'a> {
     pub fn address(self) -> usize {
         address(self.json)
     }
@@ -104,22 +104,26 @@ impl<'a> JsonDocuments<'a> {
         Ok(documents)
     }
 
-    pub fn root(&self) -> JsonPlace<'a> {
+    pub fn root(&self) -> JsonSchemaLocation<'a> {
         self.scopes[0].top
     }
 
     /// The location of a value directly inside `parent`, with no other schema between them.
-    pub fn child(&self, parent: JsonPlace<'a>, json: &'a Json) -> JsonPlace<'a> {
-        JsonPlace { json, scope: self.scopes_by_address.get(&address(json)).copied().unwrap_or(parent.scope), ..parent }
+    pub fn child(&self, parent: JsonSchemaLocation<'a>, json: &'a Json) -> JsonSchemaLocation<'a> {
+        JsonSchemaLocation {
+            json,
+            scope: self.scopes_by_address.get(&address(json)).copied().unwrap_or(parent.scope),
+            ..parent
+        }
     }
 
     /// Resolves a `$ref` that appears at `from`.
     pub fn resolve(
         &mut self,
-        from: JsonPlace<'a>,
+        from: JsonSchemaLocation<'a>,
         reference: &str,
         budget: &mut WorkBudget,
-    ) -> Result<Option<JsonPlace<'a>>, SchemaError> {
+    ) -> Result<Option<JsonSchemaLocation<'a>>, SchemaError> {
         budget.spend(8 + reference.len() / 2)?;
         let (name, fragment) = split_fragment(reference);
         let own = Some(from.scope);
@@ -148,14 +152,14 @@ impl<'a> JsonDocuments<'a> {
     /// The schema that overrides the target of a dynamic reference: the same anchor in the schema's own document.
     pub fn outermost(
         &mut self,
-        target: JsonPlace<'a>,
+        target: JsonSchemaLocation<'a>,
         anchor_keyword: &str,
         reference: &str,
         budget: &mut WorkBudget,
-    ) -> Result<Option<JsonPlace<'a>>, SchemaError> {
+    ) -> Result<Option<JsonSchemaLocation<'a>>, SchemaError> {
         let Some(outer) = self.find(0, split_fragment(reference).1) else { return Ok(None) };
         budget.spend([target, outer].iter().map(|place| place.json.as_object().map_or(0, <[_]>::len)).sum())?;
-        let is_anchor = |place: JsonPlace<'_>| {
+        let is_anchor = |place: JsonSchemaLocation<'_>| {
             matches!(place.get(anchor_keyword), Some(Json::Bool(true) | Json::String(_))) && !reference.contains("#/")
         };
         Ok((is_anchor(target) && is_anchor(outer)).then_some(outer))
@@ -182,16 +186,16 @@ impl<'a> JsonDocuments<'a> {
         budget: &mut WorkBudget,
     ) -> Result<usize, SchemaError> {
         let scope = self.scopes.len();
-        let top = JsonPlace { json, draft: JsonDraft::of(json).unwrap_or(default_draft), scope };
+        let top = JsonSchemaLocation { json, draft: JsonDraft::of(json).unwrap_or(default_draft), scope };
         self.scopes.push(JsonScope { base: uri.to_owned(), top, document: scope });
         self.index(top, budget)?;
         Ok(scope)
     }
 
     /// Indexes each `$id` and anchor at and below a value that may be a schema.
-    fn index(&mut self, mut place: JsonPlace<'a>, budget: &mut WorkBudget) -> Result<(), SchemaError> {
+    fn index(&mut self, mut place: JsonSchemaLocation<'a>, budget: &mut WorkBudget) -> Result<(), SchemaError> {
         for json in place.json.as_array().unwrap_or_default() {
-            self.index(JsonPlace { json, ..place }, budget)?;
+            self.index(JsonSchemaLocation { json, ..place }, budget)?;
         }
         let text = |keyword| place.json.get(keyword).and_then(Json::as_str).unwrap_or_default();
         let (id, fragment) = split_fragment(text(place.draft.id_keyword()));
@@ -208,23 +212,28 @@ impl<'a> JsonDocuments<'a> {
                 "const" | "default" | "enum" | "examples" => {}
                 "$defs" | "definitions" | "dependencies" | "dependentSchemas" | "patternProperties" | "properties" => {
                     for (_, json) in json.as_object().unwrap_or_default() {
-                        self.index(JsonPlace { json, ..place }, budget)?;
+                        self.index(JsonSchemaLocation { json, ..place }, budget)?;
                     }
                 }
-                _ => self.index(JsonPlace { json, ..place }, budget)?,
+                _ => self.index(JsonSchemaLocation { json, ..place }, budget)?,
             }
         }
         Ok(())
     }
 
-    fn add_scope(&mut self, place: JsonPlace<'a>, id: &str, budget: &mut WorkBudget) -> Result<usize, SchemaError> {
+    fn add_scope(
+        &mut self,
+        place: JsonSchemaLocation<'a>,
+        id: &str,
+        budget: &mut WorkBudget,
+    ) -> Result<usize, SchemaError> {
         let base = self.absolute(place.scope, id, budget)?;
         let JsonScope { top, document, .. } = self.scopes[place.scope];
         let scope = if top.address() == place.address() { place.scope } else { self.scopes.len() };
         self.scopes_by_id.entry(base.clone()).or_insert(scope);
         self.scopes_by_address.insert(place.address(), scope);
         self.scopes.truncate(scope);
-        self.scopes.push(JsonScope { base, top: JsonPlace { scope, ..place }, document });
+        self.scopes.push(JsonScope { base, top: JsonSchemaLocation { scope, ..place }, document });
         Ok(scope)
     }
 
@@ -235,7 +244,7 @@ impl<'a> JsonDocuments<'a> {
     }
 
     /// Resolves a decoded URI fragment within a scope.
-    fn find(&mut self, scope: usize, fragment: &str) -> Option<JsonPlace<'a>> {
+    fn find(&mut self, scope: usize, fragment: &str) -> Option<JsonSchemaLocation<'a>> {
         let top = self.scopes[scope].top;
         self.follow(top, fragment)
             .or_else(|| self.anchors.get(&(scope, fragment.to_owned())).copied())
@@ -244,7 +253,7 @@ impl<'a> JsonDocuments<'a> {
             .or_else(|| self.follow(top, fragment.strip_suffix('/')?))
     }
 
-    fn follow(&mut self, mut place: JsonPlace<'a>, pointer: &str) -> Option<JsonPlace<'a>> {
+    fn follow(&mut self, mut place: JsonSchemaLocation<'a>, pointer: &str) -> Option<JsonSchemaLocation<'a>> {
         let mut tokens = pointer.split('/');
         tokens.next().filter(|first| first.is_empty())?;
         for token in tokens {

@@ -2,18 +2,18 @@
 //! subschema is a numbered definition.
 //!
 //! Invariants: the crate sees no `$id`, no `$schema`, and no `$ref` except to these definitions, so it resolves names
-//! as the registry did and has nothing to fetch. Every definition that it enters charges a [`JsonToll`] to the budget.
-//! No definition leads back to itself without descending into the value.
+//! as the registry did and has nothing to fetch. Every definition that it enters charges a [`JsonSubschemaCost`] to the
+//! budget. No definition leads back to itself without descending into the value.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 
-use super::documents::{JsonDocuments, JsonDraft, JsonPlace};
+use super::documents::{JsonDocuments, JsonDraft, JsonSchemaLocation};
 use super::findings::clipped;
 use super::pattern::SchemaPattern;
-use super::probes::{JsonProbe, JsonToll, PROBE_KEYWORD};
+use super::probes::{JsonProbe, JsonSubschemaCost, PROBE_KEYWORD};
 use super::survey::{DEFINITION_STEPS, JsonOutline, survey};
 use crate::budget::WorkBudget;
 use crate::json::Json;
@@ -48,7 +48,7 @@ pub(super) struct FlatJsonSchema {
 struct JsonDefinition {
     keywords: Map<String, Value>,
     all_of: Vec<Value>,
-    toll: JsonToll,
+    cost: JsonSubschemaCost,
     outline: JsonOutline,
 }
 
@@ -56,7 +56,7 @@ struct JsonFlattener<'a, 'b> {
     documents: JsonDocuments<'a>,
     budget: &'b mut WorkBudget,
     /// The subschemas by number, including those that have yet to be rewritten.
-    places: Vec<JsonPlace<'a>>,
+    places: Vec<JsonSchemaLocation<'a>>,
     numbers_by_address: HashMap<usize, usize>,
     patterns: HashMap<&'a str, Arc<SchemaPattern>>,
     probes: Vec<JsonProbe>,
@@ -79,12 +79,12 @@ pub(super) fn flatten(documents: JsonDocuments<'_>, budget: &mut WorkBudget) -> 
     while let Some(&place) = flattener.places.get(outlines.len()) {
         flattener.definition = JsonDefinition::default();
         flattener.rewrite(place)?;
-        let JsonDefinition { mut keywords, all_of, toll, mut outline } = std::mem::take(&mut flattener.definition);
+        let JsonDefinition { mut keywords, all_of, cost, mut outline } = std::mem::take(&mut flattener.definition);
         keywords.extend((!all_of.is_empty()).then(|| ("allOf".to_owned(), all_of.into())));
         outline.has_unevaluated = keywords.keys().any(|keyword| keyword.starts_with("unevaluated"));
-        outline.patterns = toll.patterns.len();
-        let toll = flattener.probe(JsonProbe::Toll(toll));
-        let definition = object([("if", toll), ("then", keywords.into()), ("else", false.into())]);
+        outline.patterns = cost.patterns.len();
+        let cost = flattener.probe(JsonProbe::Toll(cost));
+        let definition = object([("if", cost), ("then", keywords.into()), ("else", false.into())]);
         definitions.insert(outlines.len().to_string(), definition);
         outlines.push(outline);
     }
@@ -99,9 +99,9 @@ fn object<const N: usize>(members: [(&str, Value); N]) -> Value {
 }
 
 impl<'a> JsonFlattener<'a, '_> {
-    fn rewrite(&mut self, place: JsonPlace<'a>) -> Result<(), SchemaError> {
+    fn rewrite(&mut self, place: JsonSchemaLocation<'a>) -> Result<(), SchemaError> {
         let is_only_reference = place.draft < JsonDraft::Modern && place.get("$ref").is_some();
-        self.definition.toll.steps = 2;
+        self.definition.cost.steps = 2;
         for (keyword, json) in place.json.as_object().unwrap_or_default() {
             self.budget.spend(4)?;
             if keyword == "$ref" || !is_only_reference {
@@ -114,7 +114,7 @@ impl<'a> JsonFlattener<'a, '_> {
     }
 
     /// Rewrites the keywords that have no subschemas.
-    fn assertion(&mut self, place: JsonPlace<'a>, keyword: &str, json: &'a Json) -> Result<(), SchemaError> {
+    fn assertion(&mut self, place: JsonSchemaLocation<'a>, keyword: &str, json: &'a Json) -> Result<(), SchemaError> {
         let is_modern = place.draft == JsonDraft::Modern;
         let is_exclusive = |keyword| place.get(keyword) == Some(&Json::Bool(true));
         let keyword = match (keyword, json) {
@@ -125,7 +125,7 @@ impl<'a> JsonFlattener<'a, '_> {
             ("maxLength" | "minLength" | "maxItems" | "minItems" | "maxProperties" | "minProperties", _) => keyword,
             ("maxContains" | "minContains" | "dependentRequired", _) if is_modern => keyword,
             ("const", _) if place.draft > JsonDraft::V4 => keyword,
-            ("uniqueItems", Json::Bool(true)) => return self.demand(JsonProbe::Unique),
+            ("uniqueItems", Json::Bool(true)) => return self.add_probe(JsonProbe::Unique),
             ("format", Json::String(format))
                 if !is_modern && FORMATS.iter().any(|(known, since)| known == format && *since <= place.draft) =>
             {
@@ -133,24 +133,24 @@ impl<'a> JsonFlattener<'a, '_> {
             }
             ("pattern", Json::String(pattern)) => {
                 let pattern = self.pattern(pattern)?;
-                return self.demand(JsonProbe::Pattern(pattern));
+                return self.add_probe(JsonProbe::Pattern(pattern));
             }
             _ => return Ok(()),
         };
-        self.definition.toll.steps += if matches!(keyword, "multipleOf" | "format") { 10 } else { 0 };
+        self.definition.cost.steps += if matches!(keyword, "multipleOf" | "format") { 10 } else { 0 };
         let value = self.copy(json, matches!(keyword, "type" | "required"))?;
         self.set(keyword, value);
         Ok(())
     }
 
     /// Rewrites the keywords whose subschemas apply to properties and items.
-    fn applicator(&mut self, place: JsonPlace<'a>, keyword: &str, json: &'a Json) -> Result<(), SchemaError> {
+    fn applicator(&mut self, place: JsonSchemaLocation<'a>, keyword: &str, json: &'a Json) -> Result<(), SchemaError> {
         let is_modern = place.draft == JsonDraft::Modern;
         let keyword = match (keyword, json) {
             ("properties", Json::Object(members)) => {
                 let mut properties = Map::new();
                 for (name, json) in members.iter().filter(|(_, json)| matches!(json, Json::Object(_) | Json::Bool(_))) {
-                    self.definition.toll.steps += 1 + name.len() / 32;
+                    self.definition.cost.steps += 1 + name.len() / 32;
                     properties.insert(name.clone(), self.child(place, json, false)?);
                 }
                 self.set(keyword, properties.into());
@@ -175,7 +175,12 @@ impl<'a> JsonFlattener<'a, '_> {
     }
 
     /// Rewrites the keywords whose subschemas apply to the value itself.
-    fn applicator_in_place(&mut self, place: JsonPlace<'a>, keyword: &str, json: &'a Json) -> Result<(), SchemaError> {
+    fn applicator_in_place(
+        &mut self,
+        place: JsonSchemaLocation<'a>,
+        keyword: &str,
+        json: &'a Json,
+    ) -> Result<(), SchemaError> {
         let is_modern = place.draft == JsonDraft::Modern;
         match (keyword, json) {
             ("$ref" | "$dynamicRef" | "$recursiveRef", Json::String(reference)) if is_modern || keyword == "$ref" => {
@@ -214,7 +219,7 @@ impl<'a> JsonFlattener<'a, '_> {
                         _ => ("dependentSchemas", self.child(place, json, true)?),
                     };
                     self.budget.spend(DEFINITION_STEPS / 4)?;
-                    self.definition.toll.steps += 1 + name.len() / 32;
+                    self.definition.cost.steps += 1 + name.len() / 32;
                     self.definition.all_of.push(object([(keyword, object([(name, value)]))]));
                 }
             }
@@ -225,7 +230,12 @@ impl<'a> JsonFlattener<'a, '_> {
 
     /// Resolves a reference. A dynamic reference resolves to the schema's own document if that has the anchor, and
     /// otherwise like `$ref`.
-    fn reference(&mut self, place: JsonPlace<'a>, keyword: &str, reference: &str) -> Result<Value, SchemaError> {
+    fn reference(
+        &mut self,
+        place: JsonSchemaLocation<'a>,
+        keyword: &str,
+        reference: &str,
+    ) -> Result<Value, SchemaError> {
         let Some(target) = self.documents.resolve(place, reference, self.budget)? else {
             return Err(SchemaError(format!(
                 "cannot resolve {keyword} \"{}\": the target is not in the schema or its references",
@@ -240,7 +250,11 @@ impl<'a> JsonFlattener<'a, '_> {
         self.link(outermost.unwrap_or(target), true)
     }
 
-    fn pattern_properties(&mut self, place: JsonPlace<'a>, members: &'a [(String, Json)]) -> Result<(), SchemaError> {
+    fn pattern_properties(
+        &mut self,
+        place: JsonSchemaLocation<'a>,
+        members: &'a [(String, Json)],
+    ) -> Result<(), SchemaError> {
         let mut by_pattern: BTreeMap<String, Vec<Value>> = BTreeMap::new();
         for (pattern, json) in members {
             let pattern = self.pattern(pattern)?;
@@ -248,7 +262,7 @@ impl<'a> JsonFlattener<'a, '_> {
             self.budget.spend(pattern.compile_steps())?;
             let link = self.child(place, json, false)?;
             by_pattern.entry(pattern.translated.text.clone()).or_default().push(link);
-            self.definition.toll.patterns.push(pattern);
+            self.definition.cost.patterns.push(pattern);
         }
         let patterns = by_pattern.into_iter().map(|(pattern, links)| (pattern, object([("allOf", links.into())])));
         self.set("patternProperties", patterns.collect());
@@ -267,7 +281,7 @@ impl<'a> JsonFlattener<'a, '_> {
     fn copy(&mut self, json: &Json, holds_names: bool) -> Result<Value, SchemaError> {
         let bytes = json.to_string().len();
         self.budget.spend(bytes)?;
-        self.definition.toll.steps += bytes / if holds_names { 8 } else { 64 };
+        self.definition.cost.steps += bytes / if holds_names { 8 } else { 64 };
         match json {
             Json::Array(names) if holds_names => {
                 Ok(names.iter().filter_map(Json::as_str).collect::<BTreeSet<_>>().into_iter().collect())
@@ -278,21 +292,26 @@ impl<'a> JsonFlattener<'a, '_> {
 
     fn children(
         &mut self,
-        place: JsonPlace<'a>,
+        place: JsonSchemaLocation<'a>,
         items: &'a [Json],
         is_applied: bool,
     ) -> Result<Vec<Value>, SchemaError> {
-        self.definition.toll.steps += items.len();
+        self.definition.cost.steps += items.len();
         items.iter().map(|json| self.child(place, json, is_applied)).collect()
     }
 
-    fn child(&mut self, parent: JsonPlace<'a>, json: &'a Json, is_applied: bool) -> Result<Value, SchemaError> {
+    fn child(
+        &mut self,
+        parent: JsonSchemaLocation<'a>,
+        json: &'a Json,
+        is_applied: bool,
+    ) -> Result<Value, SchemaError> {
         self.link(self.documents.child(parent, json), is_applied)
     }
 
     /// Returns the `$ref` or boolean that replaces a subschema. `is_applied` is true if the current definition applies
     /// the subschema to the same value.
-    fn link(&mut self, place: JsonPlace<'a>, is_applied: bool) -> Result<Value, SchemaError> {
+    fn link(&mut self, place: JsonSchemaLocation<'a>, is_applied: bool) -> Result<Value, SchemaError> {
         if let Json::Bool(allows) = place.json {
             return self.budget.spend(DEFINITION_STEPS / 4).map(|()| (*allows).into());
         }
@@ -306,7 +325,7 @@ impl<'a> JsonFlattener<'a, '_> {
         Ok(json!({"$ref": format!("#/$defs/{number}")}))
     }
 
-    fn demand(&mut self, probe: JsonProbe) -> Result<(), SchemaError> {
+    fn add_probe(&mut self, probe: JsonProbe) -> Result<(), SchemaError> {
         let probe = self.probe(probe);
         self.definition.all_of.push(probe);
         self.budget.spend(DEFINITION_STEPS / 4)

@@ -7,11 +7,11 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use super::documents::{JsonDocuments, JsonDraft, JsonPlace};
+use super::documents::{JsonDocuments, JsonDraft, JsonSchemaLocation};
 use super::findings::clipped;
 use super::nodes::{
     JsonAdditional, JsonArrayShape, JsonCombination, JsonCriterion, JsonGraph, JsonKind, JsonLimits, JsonNode,
-    JsonNodeId, JsonObjectShape, JsonRest,
+    JsonNodeId, JsonObjectShape, JsonUnlistedRules,
 };
 use super::pattern_syntax;
 use crate::budget::WorkBudget;
@@ -31,7 +31,7 @@ struct JsonLoader<'a, 'b> {
     nodes_by_fingerprint: HashMap<u64, usize>,
     nodes_by_address: HashMap<usize, JsonNodeId>,
     /// Each target, with the first `$ref` that led to it.
-    targets: Vec<(JsonPlace<'a>, &'a str)>,
+    targets: Vec<(JsonSchemaLocation<'a>, &'a str)>,
     targets_by_address: HashMap<usize, usize>,
     /// The path to the current schema, for error messages.
     path: String,
@@ -109,7 +109,7 @@ fn type_of_keyword(keyword: &str, draft: JsonDraft) -> Option<&'static str> {
 }
 
 /// True for annotation keywords, which do not contribute to a node's kind.
-fn is_note(keyword: &str, draft: JsonDraft) -> bool {
+fn is_annotation(keyword: &str, draft: JsonDraft) -> bool {
     const OTHERS: [&str; 13] = [
         "type",
         "enum",
@@ -139,7 +139,7 @@ fn names(json: &Json) -> Option<BTreeSet<String>> {
 }
 
 impl<'a> JsonLoader<'a, '_> {
-    fn schema(&mut self, place: JsonPlace<'a>) -> JsonLoad<JsonNodeId> {
+    fn schema(&mut self, place: JsonSchemaLocation<'a>) -> JsonLoad<JsonNodeId> {
         if let Some(id) = self.nodes_by_address.get(&place.address()) {
             return Ok(*id);
         }
@@ -154,9 +154,9 @@ impl<'a> JsonLoader<'a, '_> {
         Ok(id)
     }
 
-    fn node(&mut self, place: JsonPlace<'a>, members: &'a [(String, Json)]) -> JsonLoad<JsonNode> {
+    fn node(&mut self, place: JsonSchemaLocation<'a>, members: &'a [(String, Json)]) -> JsonLoad<JsonNode> {
         self.budget.spend(8 + 4 * members.len())?;
-        self.check_notes(place)?;
+        self.check_annotations(place)?;
         let mut kinds = Vec::from_iter(self.reference(place, "$ref")?);
         if self.is_modern {
             kinds.extend(self.reference(place, "$dynamicRef")?);
@@ -178,7 +178,7 @@ impl<'a> JsonLoader<'a, '_> {
         let is_bytes = place.get("connect.type").and_then(Json::as_str) == Some("bytes");
         let draft = self.draft(place);
         let mut notes = 0;
-        for (keyword, value) in members.iter().filter(|(keyword, _)| is_note(keyword, draft)) {
+        for (keyword, value) in members.iter().filter(|(keyword, _)| is_annotation(keyword, draft)) {
             let text = value.to_string();
             self.budget.spend((keyword.len() + text.len()) / 8)?;
             notes ^= hash_of((keyword, text));
@@ -186,7 +186,7 @@ impl<'a> JsonLoader<'a, '_> {
         Ok(JsonNode { kind, has_default, is_bytes, notes })
     }
 
-    fn check_notes(&self, place: JsonPlace<'a>) -> JsonLoad<()> {
+    fn check_annotations(&self, place: JsonSchemaLocation<'a>) -> JsonLoad<()> {
         for keyword in [self.draft(place).id_keyword(), "title", "description"] {
             self.read(place, keyword, "a string", Json::as_str)?;
         }
@@ -197,7 +197,7 @@ impl<'a> JsonLoader<'a, '_> {
         Ok(())
     }
 
-    fn reference(&mut self, place: JsonPlace<'a>, keyword: &str) -> JsonLoad<Option<JsonKind>> {
+    fn reference(&mut self, place: JsonSchemaLocation<'a>, keyword: &str) -> JsonLoad<Option<JsonKind>> {
         let Some(reference) = self.read(place, keyword, "a string", Json::as_str)? else { return Ok(None) };
         let Some(target) = self.documents.resolve(place, reference, self.budget)? else {
             let name = clipped(reference);
@@ -212,7 +212,7 @@ impl<'a> JsonLoader<'a, '_> {
     }
 
     /// Adds the kinds that are not specific to a type.
-    fn add_general_kinds(&mut self, place: JsonPlace<'a>, kinds: &mut Vec<JsonKind>) -> JsonLoad<()> {
+    fn add_general_kinds(&mut self, place: JsonSchemaLocation<'a>, kinds: &mut Vec<JsonKind>) -> JsonLoad<()> {
         if let Some(values) = self.read(place, "enum", "an array", Json::as_array)? {
             kinds.push(JsonKind::Enum(values.iter().map(|value| self.constant(value)).collect::<JsonLoad<_>>()?));
         }
@@ -248,7 +248,7 @@ impl<'a> JsonLoader<'a, '_> {
     /// Adds the types that `type` names, and then every other type that has a keyword in this schema.
     fn add_types(
         &mut self,
-        place: JsonPlace<'a>,
+        place: JsonSchemaLocation<'a>,
         members: &[(String, Json)],
         kinds: &mut Vec<JsonKind>,
     ) -> JsonLoad<()> {
@@ -280,7 +280,7 @@ impl<'a> JsonLoader<'a, '_> {
         Ok(())
     }
 
-    fn kind_of_type(&mut self, place: JsonPlace<'a>, name: &str) -> JsonLoad<Option<JsonKind>> {
+    fn kind_of_type(&mut self, place: JsonSchemaLocation<'a>, name: &str) -> JsonLoad<Option<JsonKind>> {
         Ok(Some(match name {
             "null" => JsonKind::Null,
             "boolean" => JsonKind::Boolean,
@@ -292,7 +292,7 @@ impl<'a> JsonLoader<'a, '_> {
         }))
     }
 
-    fn string(&mut self, place: JsonPlace<'a>) -> JsonLoad<JsonKind> {
+    fn string(&mut self, place: JsonSchemaLocation<'a>) -> JsonLoad<JsonKind> {
         self.read(place, "format", "a string", Json::as_str)?;
         let pattern = self.read(place, "pattern", "a string", Json::as_str)?;
         pattern.map(|pattern| self.check_pattern(pattern)).transpose()?;
@@ -300,7 +300,7 @@ impl<'a> JsonLoader<'a, '_> {
         Ok(JsonKind::String { limits, pattern: pattern.map(str::to_owned) })
     }
 
-    fn number(&mut self, place: JsonPlace<'a>, is_integer: bool) -> JsonLoad<JsonKind> {
+    fn number(&mut self, place: JsonSchemaLocation<'a>, is_integer: bool) -> JsonLoad<JsonKind> {
         let mut limits = Vec::new();
         for keyword in ["maximum", "minimum", "exclusiveMaximum", "exclusiveMinimum"] {
             if place.draft == JsonDraft::V4 && keyword.starts_with("exclusive") {
@@ -314,7 +314,7 @@ impl<'a> JsonLoader<'a, '_> {
         Ok(JsonKind::Number { limits, multiple_of, is_integer })
     }
 
-    fn array(&mut self, place: JsonPlace<'a>) -> JsonLoad<JsonArrayShape> {
+    fn array(&mut self, place: JsonSchemaLocation<'a>) -> JsonLoad<JsonArrayShape> {
         let (mut items, tuple, mut additional);
         if matches!(place.get("items"), Some(Json::Array(_))) {
             tuple = self.schema_list(place, "items")?.unwrap_or_default();
@@ -340,11 +340,11 @@ impl<'a> JsonLoader<'a, '_> {
             limits.extend(place.get("minContains").is_none().then_some(("minContains", 1f64.to_bits())));
         }
         let is_unique = self.read(place, "uniqueItems", "true or false", Json::as_bool)?.unwrap_or(false);
-        let rest = JsonRest { additional, unevaluated: self.subschema_if_known(place, "unevaluatedItems")? };
+        let rest = JsonUnlistedRules { additional, unevaluated: self.subschema_if_known(place, "unevaluatedItems")? };
         Ok(JsonArrayShape { items, tuple, contains, is_unique, rest, limits })
     }
 
-    fn object(&mut self, place: JsonPlace<'a>) -> JsonLoad<JsonObjectShape> {
+    fn object(&mut self, place: JsonSchemaLocation<'a>) -> JsonLoad<JsonObjectShape> {
         let mut shape = JsonObjectShape {
             properties: self.schemas_by_name(place, "properties")?.into_iter().collect(),
             required: self.read(place, "required", "an array of strings", names)?.unwrap_or_default(),
@@ -352,7 +352,7 @@ impl<'a> JsonLoader<'a, '_> {
             dependent_names: BTreeMap::new(),
             dependent_schemas: BTreeMap::new(),
             property_names: self.subschema_if_known(place, "propertyNames")?,
-            rest: JsonRest {
+            rest: JsonUnlistedRules {
                 additional: self.additional(place, "additionalProperties")?,
                 unevaluated: self.subschema_if_known(place, "unevaluatedProperties")?,
             },
@@ -375,7 +375,7 @@ impl<'a> JsonLoader<'a, '_> {
         Ok(shape)
     }
 
-    fn additional(&mut self, place: JsonPlace<'a>, keyword: &str) -> JsonLoad<JsonAdditional> {
+    fn additional(&mut self, place: JsonSchemaLocation<'a>, keyword: &str) -> JsonLoad<JsonAdditional> {
         Ok(match place.get(keyword) {
             None | Some(Json::Bool(true)) => JsonAdditional::Allowed,
             Some(Json::Bool(false)) => JsonAdditional::Forbidden,
@@ -383,7 +383,7 @@ impl<'a> JsonLoader<'a, '_> {
         })
     }
 
-    fn counts(&self, place: JsonPlace<'a>, keywords: &[&'static str]) -> JsonLoad<JsonLimits> {
+    fn counts(&self, place: JsonSchemaLocation<'a>, keywords: &[&'static str]) -> JsonLoad<JsonLimits> {
         let whole = |json: &Json| json.as_f64().filter(|count| self.is_modern || count.fract() == 0.0);
         let mut limits = Vec::new();
         for keyword in keywords {
@@ -409,7 +409,7 @@ impl<'a> JsonLoader<'a, '_> {
         }
     }
 
-    fn schemas_by_name(&mut self, place: JsonPlace<'a>, keyword: &str) -> JsonLoad<Vec<(String, JsonNodeId)>> {
+    fn schemas_by_name(&mut self, place: JsonSchemaLocation<'a>, keyword: &str) -> JsonLoad<Vec<(String, JsonNodeId)>> {
         let mut schemas = Vec::new();
         for (name, json) in self.read(place, keyword, "an object", Json::as_object)?.unwrap_or_default() {
             // Some generators put the schema's ID among its properties, and Confluent skips it.
@@ -420,21 +420,21 @@ impl<'a> JsonLoader<'a, '_> {
         Ok(schemas)
     }
 
-    fn schema_list(&mut self, place: JsonPlace<'a>, keyword: &str) -> JsonLoad<Option<Vec<JsonNodeId>>> {
+    fn schema_list(&mut self, place: JsonSchemaLocation<'a>, keyword: &str) -> JsonLoad<Option<Vec<JsonNodeId>>> {
         let Some(items) = self.read(place, keyword, "an array", Json::as_array)? else { return Ok(None) };
         let schemas = items.iter().enumerate().map(|(at, json)| self.child(place, &[keyword, &at.to_string()], json));
         schemas.collect::<JsonLoad<_>>().map(Some)
     }
 
-    fn subschema_if_known(&mut self, place: JsonPlace<'a>, keyword: &str) -> JsonLoad<Option<JsonNodeId>> {
+    fn subschema_if_known(&mut self, place: JsonSchemaLocation<'a>, keyword: &str) -> JsonLoad<Option<JsonNodeId>> {
         if type_of_keyword(keyword, self.draft(place)).is_some() { self.subschema(place, keyword) } else { Ok(None) }
     }
 
-    fn subschema(&mut self, place: JsonPlace<'a>, keyword: &str) -> JsonLoad<Option<JsonNodeId>> {
+    fn subschema(&mut self, place: JsonSchemaLocation<'a>, keyword: &str) -> JsonLoad<Option<JsonNodeId>> {
         place.get(keyword).map(|json| self.child(place, &[keyword], json)).transpose()
     }
 
-    fn child(&mut self, parent: JsonPlace<'a>, at: &[&str], json: &'a Json) -> JsonLoad<JsonNodeId> {
+    fn child(&mut self, parent: JsonSchemaLocation<'a>, at: &[&str], json: &'a Json) -> JsonLoad<JsonNodeId> {
         let path_bytes = self.path.len();
         at.iter().for_each(|segment| self.path.extend(["/", &*clipped(segment)]));
         let id = self.schema(self.documents.child(parent, json));
@@ -445,7 +445,7 @@ impl<'a> JsonLoader<'a, '_> {
     /// The value of a keyword, if it is present and has the expected type.
     fn read<T>(
         &self,
-        place: JsonPlace<'a>,
+        place: JsonSchemaLocation<'a>,
         keyword: &str,
         wanted: &str,
         convert: impl Fn(&'a Json) -> Option<T>,
@@ -463,7 +463,7 @@ impl<'a> JsonLoader<'a, '_> {
         }
     }
 
-    fn draft(&self, place: JsonPlace<'a>) -> JsonDraft {
+    fn draft(&self, place: JsonSchemaLocation<'a>) -> JsonDraft {
         if self.is_modern { JsonDraft::Modern } else { place.draft.min(JsonDraft::V7) }
     }
 

@@ -21,7 +21,7 @@ struct JsonMatching<'a, 'c> {
     free: BTreeSet<usize>,
 }
 
-pub(super) fn all_have_partners(
+pub(super) fn has_full_matching(
     comparison: &mut JsonComparison<'_>,
     old: &[JsonNodeId],
     new: &[JsonNodeId],
@@ -41,7 +41,7 @@ pub(super) fn all_have_partners(
         }
     }
     for one in left_over {
-        if !matching.find_partner(one)? {
+        if !matching.find_augmenting_path(one)? {
             return Ok(false);
         }
     }
@@ -51,7 +51,7 @@ pub(super) fn all_have_partners(
 impl JsonMatching<'_, '_> {
     /// Searches breadth-first for an augmenting path: a chain of members that can each give up their partner to the
     /// previous one.
-    fn find_partner(&mut self, first: usize) -> Result<bool, SchemaError> {
+    fn find_augmenting_path(&mut self, first: usize) -> Result<bool, SchemaError> {
         // For each queued member except the first: its partner, and the member that would take that partner.
         let mut claims: HashMap<usize, (usize, usize)> = HashMap::new();
         let mut queue = VecDeque::from([first]);

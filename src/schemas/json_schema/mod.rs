@@ -27,7 +27,7 @@ pub(crate) use codec::JsonCodec;
 
 use crate::budget::WorkBudget;
 use crate::json::{Json, java_number};
-use crate::terms::{ComparisonPolicy, Incompatibility, Referenced, SchemaError, Strictness};
+use crate::terms::{ComparisonPolicy, Incompatibility, ReferencedSchema, SchemaError, Strictness};
 use documents::{JsonDocuments, parse_counted};
 use nodes::JsonGraph;
 
@@ -45,7 +45,7 @@ pub(crate) struct JsonSchema {
 impl JsonSchema {
     pub(crate) fn parse(
         text: &str,
-        references: &[Referenced<'_>],
+        references: &[ReferencedSchema<'_>],
         strictness: Strictness,
         budget: &mut WorkBudget,
     ) -> Result<Self, SchemaError> {

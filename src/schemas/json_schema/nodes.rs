@@ -68,7 +68,7 @@ pub(super) struct JsonObjectShape {
     pub dependent_names: BTreeMap<String, BTreeSet<String>>,
     pub dependent_schemas: BTreeMap<String, JsonNodeId>,
     pub property_names: Option<JsonNodeId>,
-    pub rest: JsonRest,
+    pub rest: JsonUnlistedRules,
     pub limits: JsonLimits,
 }
 
@@ -79,13 +79,13 @@ pub(super) struct JsonArrayShape {
     pub tuple: Vec<JsonNodeId>,
     pub contains: Option<JsonNodeId>,
     pub is_unique: bool,
-    pub rest: JsonRest,
+    pub rest: JsonUnlistedRules,
     pub limits: JsonLimits,
 }
 
 /// The constraints on properties or items that are not listed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) struct JsonRest {
+pub(super) struct JsonUnlistedRules {
     pub additional: JsonAdditional,
     pub unevaluated: Option<JsonNodeId>,
 }

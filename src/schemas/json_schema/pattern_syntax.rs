@@ -49,15 +49,21 @@ struct PatternReader<'a> {
     groups: usize,
     groups_by_name: HashMap<&'a str, usize>,
     /// True under the `x` flag, which ignores whitespace and comments.
-    is_spaced: bool,
+    ignores_whitespace: bool,
 }
 
 /// Translates a pattern. The error describes what is wrong with it.
 pub(super) fn translate(pattern: &str) -> Result<TranslatedPattern, &'static str> {
     let pattern = unquoted(pattern);
     let groups_by_name = HashMap::new();
-    let mut reader =
-        PatternReader { left: &pattern, out: String::new(), depth: 0, groups: 0, groups_by_name, is_spaced: false };
+    let mut reader = PatternReader {
+        left: &pattern,
+        out: String::new(),
+        depth: 0,
+        groups: 0,
+        groups_by_name,
+        ignores_whitespace: false,
+    };
     let size = reader.alternatives()?;
     if reader.left.is_empty() { Ok(TranslatedPattern { text: reader.out, size }) } else { Err("unmatched ')'") }
 }
@@ -198,7 +204,7 @@ impl<'a> PatternReader<'a> {
         } else if self.take("?") {
             let flags = self.run(|flag| "idmsuxUc-".contains(flag), usize::MAX);
             let (on, off) = flags.split_once('-').unwrap_or((flags, ""));
-            self.is_spaced = (self.is_spaced || on.contains('x')) && !off.contains('x');
+            self.ignores_whitespace = (self.ignores_whitespace || on.contains('x')) && !off.contains('x');
             let known = |flags: &str| "ims".chars().filter(|flag| flags.contains(*flag)).collect::<String>();
             let flags = format!("{}-{}", known(on), known(off));
             let flags = flags.trim_end_matches('-');
@@ -375,7 +381,9 @@ impl<'a> PatternReader<'a> {
     }
 
     fn skip_comments(&mut self) {
-        while self.is_spaced && self.left.starts_with(|letter: char| letter.is_ascii_whitespace() || letter == '#') {
+        while self.ignores_whitespace
+            && self.left.starts_with(|letter: char| letter.is_ascii_whitespace() || letter == '#')
+        {
             if self.next() == Ok('#') {
                 self.run(|letter| letter != '\n', usize::MAX);
             }

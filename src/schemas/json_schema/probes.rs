@@ -26,7 +26,7 @@ thread_local! {
 #[derive(Clone)]
 pub(super) enum JsonProbe {
     /// Passes if the budget covers applying one subschema to the current value.
-    Toll(JsonToll),
+    Toll(JsonSubschemaCost),
     /// The keyword `pattern`.
     Pattern(Arc<SchemaPattern>),
     /// The keyword `uniqueItems`. The crate's own version hashes all nestings of empty arrays to the same value, and
@@ -38,7 +38,7 @@ pub(super) enum JsonProbe {
 
 /// The cost of a subschema, excluding the subschemas nested in it.
 #[derive(Clone, Default)]
-pub(super) struct JsonToll {
+pub(super) struct JsonSubschemaCost {
     pub steps: usize,
     /// The patterns of `patternProperties`. The validator runs them only on names for which they have already run to
     /// completion here.
@@ -80,9 +80,9 @@ impl<'i> Keyword<'i> for JsonProbe {
 impl JsonProbe {
     fn passes(&self, value: &Value, budget: &mut WorkBudget) -> Result<bool, SchemaError> {
         match self {
-            JsonProbe::Toll(toll) => {
-                budget.spend(toll.steps + width(value))?;
-                for pattern in &toll.patterns {
+            JsonProbe::Toll(cost) => {
+                budget.spend(cost.steps + width(value))?;
+                for pattern in &cost.patterns {
                     for name in value.as_object().into_iter().flat_map(|members| members.keys()) {
                         pattern.is_found(name, budget)?;
                     }

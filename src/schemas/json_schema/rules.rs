@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 
 use super::comparison::{JsonCheck, JsonComparison};
-use super::matching::all_have_partners;
+use super::matching::has_full_matching;
 use super::nodes::{
     JsonAdditional, JsonArrayShape, JsonCombination, JsonCriterion, JsonGraph, JsonKind, JsonLimits, JsonNodeId,
-    JsonObjectShape, JsonRest,
+    JsonObjectShape, JsonUnlistedRules,
 };
 
 /// Each limit keyword, with the names of the changes that add it and that tighten it.
@@ -26,14 +26,15 @@ const LIMITS: [(&str, &str, &str); 12] = [
     ("minContains", "MIN_CONTAINS_ADDED", "MIN_CONTAINS_INCREASED"),
 ];
 
-/// The two keywords of a [`JsonRest`], each with the names of the changes that set it to `false` and to a schema.
-type JsonRestNames = [(&'static str, &'static str, &'static str); 2];
+/// The two keywords of a [`JsonUnlistedRules`], each with the names of the changes that set it to `false` and to a
+/// schema.
+type JsonUnlistedNames = [(&'static str, &'static str, &'static str); 2];
 
-const REST_OF_OBJECT: JsonRestNames = [
+const REST_OF_OBJECT: JsonUnlistedNames = [
     ("additionalProperties", "ADDITIONAL_PROPERTIES_REMOVED", "ADDITIONAL_PROPERTIES_NARROWED"),
     ("unevaluatedProperties", "UNEVALUATED_PROPERTIES_REMOVED", "UNEVALUATED_PROPERTIES_NARROWED"),
 ];
-const REST_OF_ARRAY: JsonRestNames = [
+const REST_OF_ARRAY: JsonUnlistedNames = [
     ("additionalItems", "ADDITIONAL_ITEMS_REMOVED", "ADDITIONAL_ITEMS_NARROWED"),
     ("unevaluatedItems", "UNEVALUATED_ITEMS_REMOVED", "UNEVALUATED_ITEMS_NARROWED"),
 ];
@@ -64,18 +65,18 @@ pub(super) fn check(comparison: &mut JsonComparison<'_>, old_id: JsonNodeId, new
         ) => {
             check_limits(comparison, old_limits, limits)?;
             check_multiple(comparison, old.as_deref(), new.as_deref())?;
-            if *is_integer && !was_integer { comparison.differ(&[], "TYPE_NARROWED") } else { Ok(()) }
+            if *is_integer && !was_integer { comparison.record_difference(&[], "TYPE_NARROWED") } else { Ok(()) }
         }
         (JsonKind::Const(old), JsonKind::Const(new)) => match is_same(comparison, old, new)? {
             true => Ok(()),
-            false => comparison.differ(&["const"], "ENUM_ARRAY_CHANGED"),
+            false => comparison.record_difference(&["const"], "ENUM_ARRAY_CHANGED"),
         },
         (JsonKind::Enum(old), JsonKind::Enum(new)) => {
             check_subset(comparison, &["enum"], [old, new], ["ENUM_ARRAY_NARROWED", "ENUM_ARRAY_CHANGED"])
         }
-        (JsonKind::Not(old), JsonKind::Not(new)) => match comparison.fits_swapped(*old, *new)? {
+        (JsonKind::Not(old), JsonKind::Not(new)) => match comparison.is_reverse_compatible(*old, *new)? {
             true => Ok(()),
-            false => comparison.differ(&["not"], "NOT_TYPE_EXTENDED"),
+            false => comparison.record_difference(&["not"], "NOT_TYPE_EXTENDED"),
         },
         (JsonKind::Object(old), JsonKind::Object(new)) => check_object(comparison, old, new),
         (JsonKind::Array(old), JsonKind::Array(new)) => check_array(comparison, old, new),
@@ -88,7 +89,7 @@ pub(super) fn check(comparison: &mut JsonComparison<'_>, old_id: JsonNodeId, new
         (JsonKind::Combined(old), _) if old.is_single || old.criterion == JsonCriterion::All => {
             check_any(comparison, old.members.iter().map(|member| (*member, new_id)))
         }
-        _ => comparison.differ(&[], "TYPE_CHANGED"),
+        _ => comparison.record_difference(&[], "TYPE_CHANGED"),
     }
 }
 
@@ -98,7 +99,7 @@ fn check_any(comparison: &mut JsonComparison<'_>, pairs: impl Iterator<Item = (J
             return Ok(());
         }
     }
-    comparison.differ(&[], "TYPE_CHANGED")
+    comparison.record_difference(&[], "TYPE_CHANGED")
 }
 
 fn check_combination(comparison: &mut JsonComparison<'_>, old: &JsonCombination, new: &JsonCombination) -> JsonCheck {
@@ -107,16 +108,16 @@ fn check_combination(comparison: &mut JsonComparison<'_>, old: &JsonCombination,
         || (old.is_single && (new.is_single || new.criterion == JsonCriterion::One))
         || (new.is_single && old.criterion == JsonCriterion::All);
     if !keeps_criterion {
-        return comparison.differ(&[], "COMBINED_TYPE_CHANGED");
+        return comparison.record_difference(&[], "COMBINED_TYPE_CHANGED");
     }
     if old.members.len() < new.members.len() && new.criterion == JsonCriterion::All {
-        comparison.differ(&[], "PRODUCT_TYPE_EXTENDED")?;
+        comparison.record_difference(&[], "PRODUCT_TYPE_EXTENDED")?;
     }
     if old.members.len() > new.members.len() && old.criterion != JsonCriterion::All {
-        comparison.differ(&[], "SUM_TYPE_NARROWED")?;
+        comparison.record_difference(&[], "SUM_TYPE_NARROWED")?;
     }
-    if !all_have_partners(comparison, &old.members, &new.members)? {
-        comparison.differ(&[], "COMBINED_TYPE_SUBSCHEMAS_CHANGED")?;
+    if !has_full_matching(comparison, &old.members, &new.members)? {
+        comparison.record_difference(&[], "COMBINED_TYPE_SUBSCHEMAS_CHANGED")?;
     }
     Ok(())
 }
@@ -133,7 +134,7 @@ fn check_object<'a>(
             && !old.required.contains(name)
             && !comparison.reader.node(property).has_default
         {
-            comparison.differ(&["required", name], "REQUIRED_ATTRIBUTE_ADDED")?;
+            comparison.record_difference(&["required", name], "REQUIRED_ATTRIBUTE_ADDED")?;
         }
     }
     for (name, &property) in &new.properties {
@@ -155,7 +156,7 @@ fn check_object<'a>(
         }
     }
     check_dependencies(comparison, old, new)?;
-    check_rest(comparison, old.rest, new.rest, REST_OF_OBJECT)?;
+    check_unlisted(comparison, old.rest, new.rest, REST_OF_OBJECT)?;
     check_limits(comparison, &old.limits, &new.limits)
 }
 
@@ -176,15 +177,15 @@ fn check_added_property<'a>(
                 (true, false) => "REQUIRED_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL",
                 (false, _) => "OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL",
             };
-            return comparison.differ(at, change);
+            return comparison.record_difference(at, change);
         }
         JsonContentModel::CoveredBy(cover) if !comparison.descend(at, cover, property)? => {
-            comparison.differ(at, "PROPERTY_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL")?;
+            comparison.record_difference(at, "PROPERTY_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL")?;
         }
         JsonContentModel::CoveredBy(_) | JsonContentModel::Closed => {}
     }
     if is_required && !node.has_default {
-        comparison.differ(at, "REQUIRED_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL")?;
+        comparison.record_difference(at, "REQUIRED_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL")?;
     }
     Ok(())
 }
@@ -199,10 +200,10 @@ fn check_removed(
 ) -> JsonCheck {
     match model {
         JsonContentModel::Closed if comparison.writer.node(old).kind != JsonKind::False => {
-            comparison.differ(at, from_closed)
+            comparison.record_difference(at, from_closed)
         }
         JsonContentModel::CoveredBy(cover) if !comparison.descend(at, old, cover)? => {
-            comparison.differ(at, not_covered)
+            comparison.record_difference(at, not_covered)
         }
         _ => Ok(()),
     }
@@ -215,14 +216,14 @@ fn check_dependencies(comparison: &mut JsonComparison<'_>, old: &JsonObjectShape
         let changes = ["DEPENDENCY_ARRAY_EXTENDED", "DEPENDENCY_ARRAY_CHANGED"];
         match old.dependent_names.get(name) {
             Some(old_names) => check_subset(comparison, at, [names, old_names], changes)?,
-            None => comparison.differ(at, "DEPENDENCY_ARRAY_ADDED")?,
+            None => comparison.record_difference(at, "DEPENDENCY_ARRAY_ADDED")?,
         }
     }
     for (name, &schema) in &new.dependent_schemas {
         spend_on(comparison, name)?;
         match old.dependent_schemas.get(name) {
             Some(&old_schema) => _ = comparison.descend(&["dependencies", name], old_schema, schema)?,
-            None => comparison.differ(&["dependencies", name], "DEPENDENCY_SCHEMA_ADDED")?,
+            None => comparison.record_difference(&["dependencies", name], "DEPENDENCY_SCHEMA_ADDED")?,
         }
     }
     Ok(())
@@ -231,7 +232,7 @@ fn check_dependencies(comparison: &mut JsonComparison<'_>, old: &JsonObjectShape
 fn check_array(comparison: &mut JsonComparison<'_>, old: &JsonArrayShape, new: &JsonArrayShape) -> JsonCheck {
     match (old.items, new.items) {
         (Some(old), Some(new)) => _ = comparison.descend(&["items"], old, new)?,
-        (None, Some(_)) => comparison.differ(&["items"], "SCHEMA_ADDED")?,
+        (None, Some(_)) => comparison.record_difference(&["items"], "SCHEMA_ADDED")?,
         (_, None) => {}
     }
     let old_model = model(comparison.writer, old.rest);
@@ -249,20 +250,29 @@ fn check_array(comparison: &mut JsonComparison<'_>, old: &JsonArrayShape, new: &
                 check_removed(comparison, at, old, new_model, changes)?;
             }
             (None, Some(&new), JsonContentModel::Open) if comparison.reader.node(new).kind != JsonKind::Empty => {
-                comparison.differ(at, "ITEM_ADDED_TO_OPEN_CONTENT_MODEL")?;
+                comparison.record_difference(at, "ITEM_ADDED_TO_OPEN_CONTENT_MODEL")?;
             }
             (None, Some(&new), JsonContentModel::CoveredBy(cover)) if !comparison.descend(at, cover, new)? => {
-                comparison.differ(at, "ITEM_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL")?;
+                comparison.record_difference(at, "ITEM_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL")?;
             }
             (None, _, _) => {}
         }
     }
-    check_rest(comparison, old.rest, new.rest, REST_OF_ARRAY)?;
+    check_unlisted(comparison, old.rest, new.rest, REST_OF_ARRAY)?;
     check_limits(comparison, &old.limits, &new.limits)?;
-    if new.is_unique && !old.is_unique { comparison.differ(&["uniqueItems"], "UNIQUE_ITEMS_ADDED") } else { Ok(()) }
+    if new.is_unique && !old.is_unique {
+        comparison.record_difference(&["uniqueItems"], "UNIQUE_ITEMS_ADDED")
+    } else {
+        Ok(())
+    }
 }
 
-fn check_rest(comparison: &mut JsonComparison<'_>, old: JsonRest, new: JsonRest, names: JsonRestNames) -> JsonCheck {
+fn check_unlisted(
+    comparison: &mut JsonComparison<'_>,
+    old: JsonUnlistedRules,
+    new: JsonUnlistedRules,
+    names: JsonUnlistedNames,
+) -> JsonCheck {
     let unevaluated = match (unevaluated(comparison.writer, old), unevaluated(comparison.reader, new)) {
         // Adding an explicit `true` where the keyword was absent counts as narrowing.
         (_, JsonAdditional::Allowed) if old.unevaluated.is_none() => {
@@ -273,8 +283,10 @@ fn check_rest(comparison: &mut JsonComparison<'_>, old: JsonRest, new: JsonRest,
     for (pair, (keyword, removed, narrowed)) in [(old.additional, new.additional), unevaluated].into_iter().zip(names) {
         match pair {
             (JsonAdditional::Forbidden, _) | (_, JsonAdditional::Allowed) => {}
-            (_, JsonAdditional::Forbidden) => comparison.differ(&[keyword], removed)?,
-            (JsonAdditional::Allowed, JsonAdditional::Schema(_)) => comparison.differ(&[keyword], narrowed)?,
+            (_, JsonAdditional::Forbidden) => comparison.record_difference(&[keyword], removed)?,
+            (JsonAdditional::Allowed, JsonAdditional::Schema(_)) => {
+                comparison.record_difference(&[keyword], narrowed)?
+            }
             (JsonAdditional::Schema(old), JsonAdditional::Schema(new)) => {
                 _ = comparison.descend(&[keyword], old, new)?
             }
@@ -283,7 +295,7 @@ fn check_rest(comparison: &mut JsonComparison<'_>, old: JsonRest, new: JsonRest,
     Ok(())
 }
 
-fn unevaluated(graph: &JsonGraph, rest: JsonRest) -> JsonAdditional {
+fn unevaluated(graph: &JsonGraph, rest: JsonUnlistedRules) -> JsonAdditional {
     rest.unevaluated.map_or(JsonAdditional::Allowed, |id| match graph.node(id).kind {
         JsonKind::Empty => JsonAdditional::Allowed,
         JsonKind::False => JsonAdditional::Forbidden,
@@ -291,7 +303,7 @@ fn unevaluated(graph: &JsonGraph, rest: JsonRest) -> JsonAdditional {
     })
 }
 
-fn model(graph: &JsonGraph, rest: JsonRest) -> JsonContentModel {
+fn model(graph: &JsonGraph, rest: JsonUnlistedRules) -> JsonContentModel {
     match if rest.additional == JsonAdditional::Allowed { unevaluated(graph, rest) } else { rest.additional } {
         JsonAdditional::Allowed => JsonContentModel::Open,
         JsonAdditional::Forbidden => JsonContentModel::Closed,
@@ -323,9 +335,9 @@ fn check_limits(comparison: &mut JsonComparison<'_>, old: &JsonLimits, new: &Jso
         |limits: &JsonLimits, keyword| limits.iter().find(|one| one.0 == keyword).map(|one| f64::from_bits(one.1));
     for (keyword, added, tightened) in LIMITS {
         match (value(old, keyword), value(new, keyword)) {
-            (None, Some(_)) => comparison.differ(&[keyword], added)?,
+            (None, Some(_)) => comparison.record_difference(&[keyword], added)?,
             (Some(old), Some(new)) if old != new && (new < old) == tightened.ends_with("DECREASED") => {
-                comparison.differ(&[keyword], tightened)?;
+                comparison.record_difference(&[keyword], tightened)?;
             }
             _ => {}
         }
@@ -335,15 +347,17 @@ fn check_limits(comparison: &mut JsonComparison<'_>, old: &JsonLimits, new: &Jso
 
 fn check_pattern(comparison: &mut JsonComparison<'_>, old: Option<&str>, new: Option<&str>) -> JsonCheck {
     match (old, new) {
-        (None, Some(_)) => comparison.differ(&["pattern"], "PATTERN_ADDED"),
-        (Some(old), Some(new)) if !is_same(comparison, old, new)? => comparison.differ(&["pattern"], "PATTERN_CHANGED"),
+        (None, Some(_)) => comparison.record_difference(&["pattern"], "PATTERN_ADDED"),
+        (Some(old), Some(new)) if !is_same(comparison, old, new)? => {
+            comparison.record_difference(&["pattern"], "PATTERN_CHANGED")
+        }
         _ => Ok(()),
     }
 }
 
 fn check_multiple(comparison: &mut JsonComparison<'_>, old: Option<&str>, new: Option<&str>) -> JsonCheck {
     let Some(new) = new else { return Ok(()) };
-    let Some(old) = old else { return comparison.differ(&["multipleOf"], "MULTIPLE_OF_ADDED") };
+    let Some(old) = old else { return comparison.record_difference(&["multipleOf"], "MULTIPLE_OF_ADDED") };
     comparison.budget.spend(old.len() + new.len())?;
     let change = match decimal(old).zip(decimal(new)) {
         _ if old == new => return Ok(()),
@@ -351,7 +365,7 @@ fn check_multiple(comparison: &mut JsonComparison<'_>, old: Option<&str>, new: O
         Some((old, new)) if divides(old, new) => "MULTIPLE_OF_EXPANDED",
         _ => "MULTIPLE_OF_CHANGED",
     };
-    comparison.differ(&["multipleOf"], change)
+    comparison.record_difference(&["multipleOf"], change)
 }
 
 /// Splits the magnitude of a nonzero number into digits without trailing zeros and a power of ten. `None` if the digits
@@ -388,7 +402,7 @@ fn check_subset(
         return Ok(());
     }
     let change = if is_subset(comparison, whole, part)? { reversed } else { changed };
-    comparison.differ(at, change)
+    comparison.record_difference(at, change)
 }
 
 fn is_subset(

@@ -5,7 +5,7 @@ use std::sync::{Arc, LazyLock};
 use prost_reflect::DescriptorPool;
 
 use super::from_descriptor::from_descriptor;
-use super::names::ProtoNames;
+use super::names::ProtoSymbolTable;
 use super::parser::parse;
 use crate::budget::WorkBudget;
 use crate::terms::{SchemaError, Strictness};
@@ -13,13 +13,13 @@ use crate::terms::{SchemaError, Strictness};
 /// The marker that starts each file in `built_in.proto`. It is followed by the file's path.
 const FILE_MARK: &str = "\n// file ";
 
-pub(super) fn built_in() -> &'static ProtoNames {
-    static NAMES: LazyLock<ProtoNames> = LazyLock::new(|| load().expect("the built-in files are valid"));
+pub(super) fn built_in() -> &'static ProtoSymbolTable {
+    static NAMES: LazyLock<ProtoSymbolTable> = LazyLock::new(|| load().expect("the built-in files are valid"));
     &NAMES
 }
 
-fn load() -> Result<ProtoNames, SchemaError> {
-    let mut names = ProtoNames::default();
+fn load() -> Result<ProtoSymbolTable, SchemaError> {
+    let mut names = ProtoSymbolTable::default();
     let budget = &mut WorkBudget::default();
     for known in DescriptorPool::global().files() {
         let file = from_descriptor(&known.encode_to_vec(), &names, true, budget)?;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::layout::{FieldLayout, ProtoHeld};
-use super::names::{ProtoBody, ProtoNames, ProtoType, unknown_type};
+use super::layout::{FieldLayout, ProtoValueType};
+use super::names::{ProtoBody, ProtoSymbolTable, ProtoType, unknown_type};
 use super::tree::{FIELD_NUMBER_MAX, ProtoLabel};
 use crate::budget::WorkBudget;
 use crate::terms::SchemaError;
@@ -81,7 +81,7 @@ pub(super) struct EnumLayout {
 impl RecordLayouts {
     /// Builds layouts for all types in the schema and its references, since an `Any` may hold any of them, and for the
     /// built-in types in use.
-    pub fn new(names: &ProtoNames, budget: &mut WorkBudget) -> Result<RecordLayouts, SchemaError> {
+    pub fn new(names: &ProtoSymbolTable, budget: &mut WorkBudget) -> Result<RecordLayouts, SchemaError> {
         let mut layouts = RecordLayouts::default();
         let mut waiting: Vec<Arc<ProtoType>> = names.types().cloned().collect();
         while let Some(next) = waiting.pop() {
@@ -93,7 +93,7 @@ impl RecordLayouts {
                 ProtoBody::Message(message) => {
                     let layout = MessageLayout::new(&next, FieldLayout::all(message, &next.name, names, budget)?);
                     waiting.extend(layout.fields.values().filter_map(|field| match &field.holds {
-                        ProtoHeld::Message(held) | ProtoHeld::Enum(held, _) => Some(held.clone()),
+                        ProtoValueType::Message(held) | ProtoValueType::Enum(held, _) => Some(held.clone()),
                         _ => None,
                     }));
                     if layout.form == MessageForm::Any {
@@ -125,7 +125,7 @@ impl RecordLayouts {
     }
 
     /// The message that the `@type` of an `Any` names.
-    pub fn addressed(&self, url: &str, budget: &mut WorkBudget) -> Result<&MessageLayout, SchemaError> {
+    pub fn resolve_type_url(&self, url: &str, budget: &mut WorkBudget) -> Result<&MessageLayout, SchemaError> {
         self.message(url.rsplit('/').next().unwrap_or_default(), budget)
     }
 

@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::layout::{FieldLayout, ProtoHeld};
-use super::names::{OWN_PATH, ProtoNames, ProtoType};
+use super::layout::{FieldLayout, ProtoValueType};
+use super::names::{OWN_PATH, ProtoSymbolTable, ProtoType};
 use super::scalar::ProtoScalar;
 use super::tree::{ProtoFile, ProtoLabel, ProtoMessage, joined};
 use crate::budget::WorkBudget;
@@ -48,7 +48,7 @@ const MOVED_TO_EXISTING: ProtoFinding = (
 
 /// The state of a comparison. In every pair, the reader comes first and the writer second.
 struct ProtoComparison<'a> {
-    names: [&'a ProtoNames; 2],
+    names: [&'a ProtoSymbolTable; 2],
     budget: &'a mut WorkBudget,
     findings: Vec<Incompatibility>,
     /// The number of incompatibilities found. It keeps counting after `findings` is full.
@@ -62,7 +62,7 @@ type NumberedFields<'a> = BTreeMap<i32, &'a FieldLayout>;
 /// Compares two files. The reader comes first in each pair.
 pub(super) fn compare(
     files: [&ProtoFile; 2],
-    names: [&ProtoNames; 2],
+    names: [&ProtoSymbolTable; 2],
     budget: &mut WorkBudget,
 ) -> Result<Vec<Incompatibility>, SchemaError> {
     let mut comparison = ProtoComparison { names, budget, findings: Vec::new(), found: 0, verdicts: BTreeMap::new() };
@@ -166,16 +166,16 @@ impl ProtoComparison<'_> {
         Ok(())
     }
 
-    fn is_same_message(&mut self, pair: [&ProtoHeld; 2]) -> Result<bool, SchemaError> {
+    fn is_same_message(&mut self, pair: [&ProtoValueType; 2]) -> Result<bool, SchemaError> {
         match pair {
-            [ProtoHeld::Message(read), ProtoHeld::Message(written)] => {
+            [ProtoValueType::Message(read), ProtoValueType::Message(written)] => {
                 // The messages of the two files themselves are compared where they are declared.
                 let are_own = *read.path == *OWN_PATH && *written.path == *OWN_PATH;
                 Ok(read.local_name() == written.local_name() && (are_own || self.imported([read, written])?))
             }
-            [ProtoHeld::Unknown(read), ProtoHeld::Unknown(written)] => Ok(read == written),
-            [ProtoHeld::Message(known), ProtoHeld::Unknown(name)]
-            | [ProtoHeld::Unknown(name), ProtoHeld::Message(known)] => {
+            [ProtoValueType::Unknown(read), ProtoValueType::Unknown(written)] => Ok(read == written),
+            [ProtoValueType::Message(known), ProtoValueType::Unknown(name)]
+            | [ProtoValueType::Unknown(name), ProtoValueType::Message(known)] => {
                 Ok(name.trim_start_matches('.') == known.name || name == known.local_name())
             }
             _ => Ok(false),
@@ -221,11 +221,11 @@ fn by_oneof<'a>(
 }
 
 /// The compatibility family of a field's type; `None` for a message.
-fn family_of(holds: &ProtoHeld) -> Option<ProtoScalar> {
+fn family_of(holds: &ProtoValueType) -> Option<ProtoScalar> {
     match holds {
-        ProtoHeld::Scalar(scalar) => Some(family(*scalar)),
-        ProtoHeld::Enum(..) => Some(ProtoScalar::Int64),
-        ProtoHeld::Message(_) | ProtoHeld::Unknown(_) => None,
+        ProtoValueType::Scalar(scalar) => Some(family(*scalar)),
+        ProtoValueType::Enum(..) => Some(ProtoScalar::Int64),
+        ProtoValueType::Message(_) | ProtoValueType::Unknown(_) => None,
     }
 }
 

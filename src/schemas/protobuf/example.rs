@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use prost_types::Timestamp;
 
 use super::codec::{CONFLUENT_DECIMAL, MessageForm, RecordLayouts};
-use super::layout::ProtoHeld;
+use super::layout::ProtoValueType;
 use super::scalar::ProtoScalar;
 use crate::budget::WorkBudget;
 use crate::json::Json;
@@ -36,7 +36,7 @@ impl ProtoExample<'_> {
                 let field = message.field(1)?;
                 return match &field.holds {
                     _ if field.key.is_some() => Ok(Json::Object(Vec::new())),
-                    ProtoHeld::Scalar(scalar) if !field.is_repeated() => Ok(zero(*scalar)),
+                    ProtoValueType::Scalar(scalar) if !field.is_repeated() => Ok(zero(*scalar)),
                     _ => Ok(Json::Array(Vec::new())),
                 };
             }
@@ -49,7 +49,7 @@ impl ProtoExample<'_> {
             let Some(value) = self.value(&field.holds)? else { continue };
             let value = match field.key {
                 Some(ProtoScalar::String) => Json::Object(vec![("key".into(), value)]),
-                Some(key) => Json::Object(vec![(key.word_of(0), value)]),
+                Some(key) => Json::Object(vec![(key.literal_of(0), value)]),
                 None if field.is_repeated() => Json::Array(vec![value]),
                 None => value,
             };
@@ -59,19 +59,19 @@ impl ProtoExample<'_> {
         Ok(Json::Object(members))
     }
 
-    fn value(&mut self, held: &ProtoHeld) -> Result<Option<Json>, SchemaError> {
+    fn value(&mut self, held: &ProtoValueType) -> Result<Option<Json>, SchemaError> {
         self.budget.spend(8)?;
         Ok(match held {
-            ProtoHeld::Scalar(scalar) => Some(zero(*scalar)),
-            ProtoHeld::Enum(_, body) => {
+            ProtoValueType::Scalar(scalar) => Some(zero(*scalar)),
+            ProtoValueType::Enum(_, body) => {
                 let first = body.values.first().map(|value| value.name.clone());
                 self.budget.spend_text(first.as_ref().map_or(0, String::len))?;
                 first.map(Json::String)
             }
-            ProtoHeld::Message(held) if self.outer.len() < DEPTH_MAX && !self.outer.contains(&held.name) => {
+            ProtoValueType::Message(held) if self.outer.len() < DEPTH_MAX && !self.outer.contains(&held.name) => {
                 Some(self.message(&held.name)?)
             }
-            ProtoHeld::Message(_) | ProtoHeld::Unknown(_) => None,
+            ProtoValueType::Message(_) | ProtoValueType::Unknown(_) => None,
         })
     }
 }
@@ -80,6 +80,6 @@ fn zero(scalar: ProtoScalar) -> Json {
     match scalar {
         ProtoScalar::String | ProtoScalar::Bytes => Json::String(String::new()),
         ProtoScalar::Bool => Json::Bool(false),
-        _ => Json::Number(scalar.word_of(0)),
+        _ => Json::Number(scalar.literal_of(0)),
     }
 }

@@ -6,23 +6,23 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::names::ProtoNames;
+use super::names::ProtoSymbolTable;
 use super::options::ProtoOptions;
 use super::scalar::ProtoScalar;
-use super::scanner::unescaped;
+use super::scanner::unescape;
 use super::tree::{
     ProtoDeclarations, ProtoEnum, ProtoEnumValue, ProtoExtend, ProtoField, ProtoFieldType, ProtoFile, ProtoImport,
-    ProtoLabel, ProtoMessage, ProtoMethod, ProtoOneof, ProtoOption, ProtoRange, ProtoService, ProtoValue, deeper,
-    is_word,
+    ProtoLabel, ProtoMessage, ProtoMethod, ProtoOneof, ProtoOption, ProtoRange, ProtoService, ProtoValue, is_word,
+    nested_depth,
 };
-use super::wire::{WireKind, WireMessage, unpacked, utf8};
+use super::wire::{WireKind, WireMessage, unpack_values, utf8};
 use crate::budget::WorkBudget;
 use crate::terms::SchemaError;
 
 const TYPE_GROUP: i32 = 10;
 
 struct DescriptorReader<'a> {
-    names: &'a ProtoNames,
+    names: &'a ProtoSymbolTable,
     budget: &'a mut WorkBudget,
     as_confluent: bool,
     is_proto3: bool,
@@ -38,7 +38,7 @@ struct SiblingMessages {
 /// custom options other than Confluent's own, weak imports, and the distinction between a group and a message.
 pub(super) fn from_descriptor(
     bytes: &[u8],
-    names: &ProtoNames,
+    names: &ProtoSymbolTable,
     as_confluent: bool,
     budget: &mut WorkBudget,
 ) -> Result<ProtoFile, SchemaError> {
@@ -62,7 +62,7 @@ pub(super) fn from_descriptor(
 impl DescriptorReader<'_> {
     fn imports(&mut self, file: &WireMessage<'_>) -> Result<Vec<(ProtoImport, String)>, SchemaError> {
         let mut positions = |number| -> Result<BTreeSet<u64>, SchemaError> {
-            Ok(unpacked(file.all(number), WireKind::Varint, self.budget)?.iter().map(|one| one.bits).collect())
+            Ok(unpack_values(file.all(number), WireKind::Varint, self.budget)?.iter().map(|one| one.bits).collect())
         };
         let public = positions(10)?;
         let weak = positions(11)?;
@@ -80,7 +80,7 @@ impl DescriptorReader<'_> {
     }
 
     fn messages(&mut self, wire: &WireMessage<'_>, number: i32, depth: usize) -> Result<SiblingMessages, SchemaError> {
-        let messages = self.each(wire, number, |reader, wire| reader.message(wire, deeper(depth)?))?;
+        let messages = self.each(wire, number, |reader, wire| reader.message(wire, nested_depth(depth)?))?;
         let places = messages.iter().enumerate().map(|(at, message)| (message.name.clone(), at)).collect();
         Ok(SiblingMessages { messages: messages.into_iter().map(|one| Some(Arc::new(one))).collect(), places })
     }
@@ -242,7 +242,7 @@ fn range(wire: &WireMessage<'_>, past: i32) -> Vec<ProtoRange> {
 fn default_value(written: &[u8], type_name: &str) -> Option<ProtoValue> {
     match type_name {
         "string" => Some(ProtoValue::Text(written.into())),
-        "bytes" => unescaped(written).map(ProtoValue::Text),
+        "bytes" => unescape(written).map(ProtoValue::Text),
         _ => {
             let word = str::from_utf8(written).ok()?.replace('+', "");
             is_word(&word).then_some(ProtoValue::Word(word))

@@ -8,10 +8,10 @@ use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
 use prost_types::{Duration, Timestamp};
 
 use super::codec::{CONFLUENT_DECIMAL, DURATION_SECONDS, MessageForm, MessageLayout, NULL_VALUE, RecordLayouts};
-use super::layout::{FieldLayout, ProtoHeld};
+use super::layout::{FieldLayout, ProtoValueType};
 use super::names::unknown_type;
 use super::scalar::ProtoScalar;
-use super::tree::deeper;
+use super::tree::nested_depth;
 use super::wire::{WireKind, WireWriter};
 use crate::budget::WorkBudget;
 use crate::decimal::Decimal;
@@ -24,7 +24,7 @@ struct ProtoEncoder<'a> {
     depth: usize,
     is_readable: bool,
     /// The path to the rejected value, innermost segment first.
-    failed_in: Vec<String>,
+    error_path: Vec<String>,
 }
 
 /// Encodes `value` as the message with this full name.
@@ -37,16 +37,16 @@ pub(super) fn encode(
 ) -> Result<Vec<u8>, SchemaError> {
     let message = layouts.message(name, budget)?;
     let is_readable = style == JsonStyle::Readable;
-    let mut encoder = ProtoEncoder { layouts, budget, depth: 0, is_readable, failed_in: Vec::new() };
+    let mut encoder = ProtoEncoder { layouts, budget, depth: 0, is_readable, error_path: Vec::new() };
     encoder.message(message, value).map_err(|error| {
-        let path: String = encoder.failed_in.iter().rev().map(|part| format!("/{part:.100}")).collect();
+        let path: String = encoder.error_path.iter().rev().map(|part| format!("/{part:.100}")).collect();
         if path.is_empty() || !is_readable { error } else { SchemaError(format!("at {path:.200}: {error}")) }
     })
 }
 
 impl ProtoEncoder<'_> {
     fn message(&mut self, message: &MessageLayout, value: &Json) -> Result<Vec<u8>, SchemaError> {
-        self.depth = deeper(self.depth)?;
+        self.depth = nested_depth(self.depth)?;
         let mut out = WireWriter::default();
         match (message.form, value) {
             (MessageForm::Object, Json::Number(_) | Json::String(_))
@@ -64,7 +64,7 @@ impl ProtoEncoder<'_> {
             (MessageForm::Timestamp, Json::String(text))
                 if self.is_readable && !text.get(10..).is_some_and(|time| time.contains(['Z', 'z', '+', '-'])) =>
             {
-                return Err(misfit(value, "a timestamp (add a time zone, as in \"2026-02-05T19:14:00Z\")"));
+                return Err(type_mismatch(value, "a timestamp (add a time zone, as in \"2026-02-05T19:14:00Z\")"));
             }
             (MessageForm::Object, Json::Object(members)) => self.object(message, members.iter(), &mut out)?,
             (MessageForm::Any, Json::Object(members)) => self.any(value, members, &mut out)?,
@@ -81,14 +81,14 @@ impl ProtoEncoder<'_> {
                 self.field(message.field(number)?, true, value, &mut out)?;
             }
             (MessageForm::Timestamp | MessageForm::Duration, Json::String(text)) => {
-                let parts = seconds_and_nanos(message.form, text).ok_or_else(|| misfit(value, &message.name))?;
+                let parts = seconds_and_nanos(message.form, text).ok_or_else(|| type_mismatch(value, &message.name))?;
                 (1..).zip(parts).filter(|part| part.1 != 0).for_each(|(number, part)| out.varint(number, part));
             }
             (MessageForm::FieldMask, Json::String(text)) => {
                 self.budget.spend(text.len())?;
                 text.split(',').filter(|path| !path.is_empty()).for_each(|path| out.bytes(1, snake_case(path)));
             }
-            _ => return Err(misfit(value, &message.name)),
+            _ => return Err(type_mismatch(value, &message.name)),
         }
         self.depth -= 1;
         Ok(out.0)
@@ -108,7 +108,7 @@ impl ProtoEncoder<'_> {
             let number = message.numbers.get(key);
             let field =
                 message.field(*number.ok_or_else(|| SchemaError(format!("{name} has no field {key:.100}")))?)?;
-            if *value == Json::Null && (field.is_repeated() || !takes_null(field)) {
+            if *value == Json::Null && (field.is_repeated() || !accepts_null(field)) {
                 continue;
             }
             if given.insert(field.number, (field, value)).is_some() {
@@ -122,7 +122,7 @@ impl ProtoEncoder<'_> {
             return Err(SchemaError(format!("required field {} of {name} is missing", message.field(*number)?.name)));
         }
         given.into_values().try_for_each(|(field, value)| {
-            self.field(field, message.is_proto3, value, out).inspect_err(|_| self.failed_in.push(field.name.clone()))
+            self.field(field, message.is_proto3, value, out).inspect_err(|_| self.error_path.push(field.name.clone()))
         })
     }
 
@@ -133,15 +133,17 @@ impl ProtoEncoder<'_> {
         let url = whole
             .get("@type")
             .and_then(Json::as_str)
-            .ok_or_else(|| misfit(whole, "an Any message, which requires an @type field"))?;
-        let held = self.layouts.addressed(url, self.budget)?;
+            .ok_or_else(|| type_mismatch(whole, "an Any message, which requires an @type field"))?;
+        let held = self.layouts.resolve_type_url(url, self.budget)?;
         let mut inner = WireWriter::default();
         if held.form == MessageForm::Object {
             self.object(held, members.iter().filter(|(key, _)| key != "@type"), &mut inner)?;
         } else {
             inner.0 = self.message(
                 held,
-                whole.get("value").ok_or_else(|| misfit(whole, "google.protobuf.Any (the value field is missing)"))?,
+                whole
+                    .get("value")
+                    .ok_or_else(|| type_mismatch(whole, "google.protobuf.Any (the value field is missing)"))?,
             )?;
         }
         out.bytes(1, url);
@@ -159,20 +161,23 @@ impl ProtoEncoder<'_> {
         out: &mut WireWriter,
     ) -> Result<(), SchemaError> {
         let number = field.number;
-        let kind = field.wire_kind();
+        let kind = field.wire_type();
         if let Some(parts) = field.entry() {
-            for (key, value) in value.as_object().ok_or_else(|| misfit(value, &format!("map field {}", field.name)))? {
+            for (key, value) in
+                value.as_object().ok_or_else(|| type_mismatch(value, &format!("map field {}", field.name)))?
+            {
                 let mut entry = WireWriter::default();
                 self.field(&parts[0], false, &Json::String(key.clone()), &mut entry)?;
-                self.field(&parts[1], false, value, &mut entry).inspect_err(|_| self.failed_in.push(key.clone()))?;
+                self.field(&parts[1], false, value, &mut entry).inspect_err(|_| self.error_path.push(key.clone()))?;
                 out.bytes(number, entry);
             }
         } else if field.is_repeated() {
             let is_packed = field.packed.unwrap_or(is_proto3) && !matches!(kind, WireKind::Bytes | WireKind::Group);
             let mut packed = WireWriter::default();
-            let items = value.as_array().ok_or_else(|| misfit(value, &format!("repeated field {}", field.name)))?;
+            let items =
+                value.as_array().ok_or_else(|| type_mismatch(value, &format!("repeated field {}", field.name)))?;
             for (at, item) in items.iter().enumerate() {
-                let (bits, bytes) = self.value(field, item).inspect_err(|_| self.failed_in.push(at.to_string()))?;
+                let (bits, bytes) = self.value(field, item).inspect_err(|_| self.error_path.push(at.to_string()))?;
                 if is_packed { packed.bare(kind, bits) } else { out.field(number, kind, bits, &bytes) }
             }
             if !packed.0.is_empty() {
@@ -181,7 +186,7 @@ impl ProtoEncoder<'_> {
         } else {
             let (bits, bytes) = self.value(field, value)?;
             let is_plain = is_proto3 && field.label.is_none() && field.oneof.is_none();
-            if !is_plain || matches!(field.holds, ProtoHeld::Message(_)) || bits != 0 || !bytes.is_empty() {
+            if !is_plain || matches!(field.holds, ProtoValueType::Message(_)) || bits != 0 || !bytes.is_empty() {
                 out.field(number, kind, bits, &bytes);
             }
         }
@@ -190,11 +195,11 @@ impl ProtoEncoder<'_> {
 
     /// Encodes one value, as either numeric bits or bytes.
     fn value(&mut self, field: &FieldLayout, value: &Json) -> Result<(u64, Vec<u8>), SchemaError> {
-        let unfit = |type_name: &str| misfit(value, &format!("field {} of type {type_name}", field.name));
+        let unfit = |type_name: &str| type_mismatch(value, &format!("field {} of type {type_name}", field.name));
         let (bits, bytes) = match &field.holds {
-            ProtoHeld::Scalar(scalar) => scalar_value(*scalar, value).ok_or_else(|| unfit(scalar.name()))?,
-            ProtoHeld::Enum(held, _) if held.name == NULL_VALUE && *value == Json::Null => (0, Vec::new()),
-            ProtoHeld::Enum(held, _) => {
+            ProtoValueType::Scalar(scalar) => scalar_value(*scalar, value).ok_or_else(|| unfit(scalar.name()))?,
+            ProtoValueType::Enum(held, _) if held.name == NULL_VALUE && *value == Json::Null => (0, Vec::new()),
+            ProtoValueType::Enum(held, _) => {
                 let layout = self.layouts.enumeration(&held.name, self.budget)?;
                 let numbered = || {
                     let number = scalar_value(ProtoScalar::Int32, value)?.0 as i32;
@@ -203,11 +208,11 @@ impl ProtoEncoder<'_> {
                 let number = value.as_str().and_then(|name| layout.numbers.get(name).copied()).or_else(numbered);
                 (number.ok_or_else(|| unfit(&held.name))? as u64, Vec::new())
             }
-            ProtoHeld::Message(held) => {
+            ProtoValueType::Message(held) => {
                 let message = self.layouts.message(&held.name, self.budget)?;
                 (0, self.message(message, value)?)
             }
-            ProtoHeld::Unknown(name) => return Err(unknown_type(name)),
+            ProtoValueType::Unknown(name) => return Err(unknown_type(name)),
         };
         self.budget.spend(1 + bytes.len() / 16)?;
         Ok((bits, bytes))
@@ -215,10 +220,10 @@ impl ProtoEncoder<'_> {
 }
 
 /// True if `null` is a value of this field. For other fields, `null` means that the field is not set.
-fn takes_null(field: &FieldLayout) -> bool {
+fn accepts_null(field: &FieldLayout) -> bool {
     match &field.holds {
-        ProtoHeld::Enum(held, _) => held.name == NULL_VALUE,
-        ProtoHeld::Message(held) => held.name == "google.protobuf.Value",
+        ProtoValueType::Enum(held, _) => held.name == NULL_VALUE,
+        ProtoValueType::Message(held) => held.name == "google.protobuf.Value",
         _ => false,
     }
 }
@@ -243,13 +248,13 @@ fn scalar_value(scalar: ProtoScalar, value: &Json) -> Option<(u64, Vec<u8>)> {
             let fits = if scalar == ProtoScalar::Float { (number as f32).is_finite() } else { number.is_finite() };
             (fits || matches!(text, "NaN" | "Infinity" | "-Infinity")).then(|| scalar.float_bits(number))?
         }
-        _ => scalar.integer_bits(whole_number(text)?)?,
+        _ => scalar.integer_bits(parse_exact_integer(text)?)?,
     };
     Some((bits, Vec::new()))
 }
 
 /// Parses an integer, which may be written as `1.0` or `1e3`, without losing any digit.
-fn whole_number(text: &str) -> Option<i128> {
+fn parse_exact_integer(text: &str) -> Option<i128> {
     if let Ok(number) = text.parse() {
         return Some(number);
     }
@@ -281,7 +286,7 @@ fn snake_case(path: &str) -> String {
     marked.map(|letter| letter.to_ascii_lowercase()).collect()
 }
 
-fn misfit(value: &Json, wanted: &str) -> SchemaError {
+fn type_mismatch(value: &Json, wanted: &str) -> SchemaError {
     let shown = match value {
         Json::Array(_) => "an array".into(),
         Json::Object(_) => "an object".into(),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::names::{ProtoBody, ProtoNames, ProtoType};
+use super::names::{ProtoBody, ProtoSymbolTable, ProtoType};
 use super::scalar::ProtoScalar;
 use super::tree::{
     ProtoEnum, ProtoField, ProtoFieldType, ProtoLabel, ProtoMessage, ProtoValue, camel_case, flag, standard_option,
@@ -20,7 +20,7 @@ pub(super) struct FieldLayout {
     pub label: Option<ProtoLabel>,
     /// The key type of a map, whether the map is written as `map<…>` or with an entry message.
     pub key: Option<ProtoScalar>,
-    pub holds: ProtoHeld,
+    pub holds: ProtoValueType,
     pub is_group: bool,
     pub packed: Option<bool>,
     pub default: Option<ProtoValue>,
@@ -30,7 +30,7 @@ pub(super) struct FieldLayout {
 
 /// The type of a field's values.
 #[derive(Clone)]
-pub(super) enum ProtoHeld {
+pub(super) enum ProtoValueType {
     Scalar(ProtoScalar),
     Enum(Arc<ProtoType>, Arc<ProtoEnum>),
     Message(Arc<ProtoType>),
@@ -42,20 +42,20 @@ impl FieldLayout {
     pub fn of(
         field: &ProtoField,
         scope: &str,
-        names: &ProtoNames,
+        names: &ProtoSymbolTable,
         budget: &mut WorkBudget,
     ) -> Result<FieldLayout, SchemaError> {
         let (mut key, mut holds) = match &field.kind {
-            ProtoFieldType::Named(name) => (None, ProtoHeld::named(name, scope, names, budget)?),
-            ProtoFieldType::Map(key, value) => (Some(*key), ProtoHeld::named(value, scope, names, budget)?),
-            ProtoFieldType::Group(body) => (None, ProtoHeld::named(&body.name, scope, names, budget)?),
+            ProtoFieldType::Named(name) => (None, ProtoValueType::named(name, scope, names, budget)?),
+            ProtoFieldType::Map(key, value) => (Some(*key), ProtoValueType::named(value, scope, names, budget)?),
+            ProtoFieldType::Group(body) => (None, ProtoValueType::named(&body.name, scope, names, budget)?),
         };
-        if let (ProtoFieldType::Named(_), ProtoHeld::Message(entry)) = (&field.kind, holds.clone())
+        if let (ProtoFieldType::Named(_), ProtoValueType::Message(entry)) = (&field.kind, holds.clone())
             && let Some(message) = entry.message()
         {
             budget.spend(message.options.len() / 8)?;
             if let Some((entry_key, value)) = message.map_entry() {
-                (key, holds) = (Some(entry_key), ProtoHeld::named(value, &entry.name, names, budget)?);
+                (key, holds) = (Some(entry_key), ProtoValueType::named(value, &entry.name, names, budget)?);
             }
         }
         let json_name = match standard_option(&field.options, "json_name") {
@@ -81,7 +81,7 @@ impl FieldLayout {
     pub fn all(
         message: &ProtoMessage,
         scope: &str,
-        names: &ProtoNames,
+        names: &ProtoSymbolTable,
         budget: &mut WorkBudget,
     ) -> Result<Vec<FieldLayout>, SchemaError> {
         budget.spend(1 + message.oneofs.len())?;
@@ -103,7 +103,7 @@ impl FieldLayout {
             default: None,
             oneof: None,
         };
-        Some([part("key", 1, ProtoHeld::Scalar(self.key?)), part("value", 2, self.holds.clone())])
+        Some([part("key", 1, ProtoValueType::Scalar(self.key?)), part("value", 2, self.holds.clone())])
     }
 
     pub fn is_repeated(&self) -> bool {
@@ -111,25 +111,32 @@ impl FieldLayout {
     }
 
     /// The wire type of one value, or of one map entry.
-    pub fn wire_kind(&self) -> WireKind {
+    pub fn wire_type(&self) -> WireKind {
         match (&self.holds, self.key) {
-            (ProtoHeld::Scalar(scalar), None) => scalar.wire_kind(),
-            (ProtoHeld::Enum(..), None) => WireKind::Varint,
+            (ProtoValueType::Scalar(scalar), None) => scalar.wire_type(),
+            (ProtoValueType::Enum(..), None) => WireKind::Varint,
             _ if self.is_group => WireKind::Group,
             _ => WireKind::Bytes,
         }
     }
 }
 
-impl ProtoHeld {
-    pub fn named(name: &str, scope: &str, names: &ProtoNames, budget: &mut WorkBudget) -> Result<Self, SchemaError> {
+impl ProtoValueType {
+    pub fn named(
+        name: &str,
+        scope: &str,
+        names: &ProtoSymbolTable,
+        budget: &mut WorkBudget,
+    ) -> Result<Self, SchemaError> {
         if let Some(scalar) = ProtoScalar::named(name) {
-            return Ok(ProtoHeld::Scalar(scalar));
+            return Ok(ProtoValueType::Scalar(scalar));
         }
-        let Some(found) = names.find_type(scope, name, budget)? else { return Ok(ProtoHeld::Unknown(name.into())) };
+        let Some(found) = names.find_type(scope, name, budget)? else {
+            return Ok(ProtoValueType::Unknown(name.into()));
+        };
         Ok(match &found.body {
-            ProtoBody::Message(_) => ProtoHeld::Message(found.clone()),
-            ProtoBody::Enum(body) => ProtoHeld::Enum(found.clone(), body.clone()),
+            ProtoBody::Message(_) => ProtoValueType::Message(found.clone()),
+            ProtoBody::Enum(body) => ProtoValueType::Enum(found.clone(), body.clone()),
         })
     }
 }

@@ -30,14 +30,14 @@ use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use self::codec::RecordLayouts;
 use self::example::ProtoExample;
 use self::from_descriptor::from_descriptor;
-use self::names::{OWN_PATH, ProtoNames};
+use self::names::{OWN_PATH, ProtoSymbolTable};
 use self::normalize::normalized;
 use self::printer::print;
 use self::tree::{ProtoFile, ProtoImport, joined};
 use self::wire::{WireKind, WireMessage};
 use crate::budget::WorkBudget;
 use crate::json::Json;
-use crate::terms::{Incompatibility, JsonStyle, Referenced, SchemaError, Strictness};
+use crate::terms::{Incompatibility, JsonStyle, ReferencedSchema, SchemaError, Strictness};
 
 /// The maximum number of message types listed for one file.
 const MESSAGE_TYPES_MAX: usize = 10_000;
@@ -47,8 +47,8 @@ pub(crate) struct ProtobufSchema {
     /// The descriptor that the file was read from, if it was not parsed from text.
     descriptor: Option<Vec<u8>>,
     /// The file whose messages the records hold.
-    of_records: Arc<ProtoFile>,
-    names: ProtoNames,
+    record_file: Arc<ProtoFile>,
+    names: ProtoSymbolTable,
 }
 
 pub(crate) struct ProtobufCodec {
@@ -59,12 +59,12 @@ pub(crate) struct ProtobufCodec {
 impl ProtobufSchema {
     pub(crate) fn parse(
         text: &str,
-        references: &[Referenced<'_>],
+        references: &[ReferencedSchema<'_>],
         strictness: Strictness,
         budget: &mut WorkBudget,
     ) -> Result<Self, SchemaError> {
-        let mut names = ProtoNames::beside(built_in::built_in);
-        for Referenced { name, text } in references.iter().filter(|reference| reference.name != OWN_PATH) {
+        let mut names = ProtoSymbolTable::beside(built_in::built_in);
+        for ReferencedSchema { name, text } in references.iter().filter(|reference| reference.name != OWN_PATH) {
             add_file(name, text, Strictness::Stored, &mut names, budget)
                 .map_err(|cause| SchemaError(format!("in reference {name}: {cause}")))?;
         }
@@ -73,8 +73,8 @@ impl ProtobufSchema {
             parser::check_unique(&file)?;
             normalized(&file, &names, budget)?;
         }
-        let of_records = passed_on(&file, &names).unwrap_or(&file).clone();
-        Ok(ProtobufSchema { file, descriptor, of_records, names })
+        let record_file = public_import_target(&file, &names).unwrap_or(&file).clone();
+        Ok(ProtobufSchema { file, descriptor, record_file, names })
     }
 
     pub(crate) fn print(&self, normalize: bool, budget: &mut WorkBudget) -> Result<String, SchemaError> {
@@ -105,8 +105,8 @@ impl ProtobufSchema {
     }
 
     pub(crate) fn record_name(&self, indexes: &[i32]) -> Option<String> {
-        let mut name = self.of_records.package.clone();
-        let mut declared = &self.of_records.declared;
+        let mut name = self.record_file.package.clone();
+        let mut declared = &self.record_file.declared;
         for index in if indexes.is_empty() { &[0] } else { indexes } {
             let message = declared.messages.get(usize::try_from(*index).ok()?)?;
             name = joined(&name, &message.name);
@@ -116,7 +116,7 @@ impl ProtobufSchema {
     }
 
     pub(crate) fn message_types(&self) -> Vec<(String, Vec<i32>)> {
-        let mut found = vec![(self.of_records.package.clone(), Vec::new(), &self.of_records.declared)];
+        let mut found = vec![(self.record_file.package.clone(), Vec::new(), &self.record_file.declared)];
         let mut next = 0;
         while let Some((scope, outer, declared)) = found.get(next).cloned() {
             let messages = declared.messages.iter().zip(0..).filter(|(message, _)| message.map_entry().is_none());
@@ -130,7 +130,7 @@ impl ProtobufSchema {
 
     /// As in Confluent, all top-level messages are searched.
     pub(crate) fn has_field(&self, name: &str) -> bool {
-        let messages = &self.of_records.declared.messages;
+        let messages = &self.record_file.declared.messages;
         messages.iter().flat_map(|message| message.all_fields()).any(|(_, field)| field.name == name)
     }
 }
@@ -179,7 +179,7 @@ impl ProtobufCodec {
         for found in WireMessage::read(payload, budget)?.by_number().flatten() {
             let Some(field) = message.fields.get(&found.number) else { continue };
             let may_be_packed = field.is_repeated() && found.kind == WireKind::Bytes;
-            if found.kind != field.wire_kind() && !may_be_packed {
+            if found.kind != field.wire_type() && !may_be_packed {
                 return Err(SchemaError(format!("field {} ({}) has a different type", field.number, field.name)));
             }
             has_known_field = true;
@@ -215,7 +215,7 @@ fn add_file(
     path: &str,
     text: &str,
     strictness: Strictness,
-    names: &mut ProtoNames,
+    names: &mut ProtoSymbolTable,
     budget: &mut WorkBudget,
 ) -> Result<(Arc<ProtoFile>, Option<Vec<u8>>), SchemaError> {
     let text = text.trim_start_matches('\u{feff}');
@@ -240,7 +240,7 @@ fn add_file(
 }
 
 /// If a file contains nothing but one `import public`, returns the imported file, which is used in its place.
-fn passed_on<'a>(file: &ProtoFile, names: &'a ProtoNames) -> Option<&'a Arc<ProtoFile>> {
+fn public_import_target<'a>(file: &ProtoFile, names: &'a ProtoSymbolTable) -> Option<&'a Arc<ProtoFile>> {
     let [(ProtoImport::Public, path)] = &file.imports[..] else { return None };
     let declared = &file.declared;
     let has_types = !declared.messages.is_empty() || !declared.enums.is_empty();

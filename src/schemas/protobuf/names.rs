@@ -13,14 +13,14 @@ pub(super) const OWN_PATH: &str = "";
 
 /// A symbol table. If two declarations have the same name, the later one wins.
 #[derive(Default)]
-pub(super) struct ProtoNames {
+pub(super) struct ProtoSymbolTable {
     files: BTreeMap<String, Arc<ProtoFile>>,
     types: BTreeMap<String, Arc<ProtoType>>,
     extensions: BTreeMap<String, Arc<ProtoExtension>>,
     /// Extensions keyed by the message that they extend and their field number.
     numbered: BTreeMap<(String, i32), Arc<ProtoExtension>>,
     /// Loads the built-in files. It is called only for a name that could be built in, so most schemas never load them.
-    built_in: Option<fn() -> &'static ProtoNames>,
+    built_in: Option<fn() -> &'static ProtoSymbolTable>,
 }
 
 pub(super) struct ProtoType {
@@ -54,9 +54,9 @@ struct AddedProtoFile<'a> {
     extensions: Vec<(&'a str, Arc<ProtoExtension>)>,
 }
 
-impl ProtoNames {
-    pub fn beside(built_in: fn() -> &'static ProtoNames) -> ProtoNames {
-        ProtoNames { built_in: Some(built_in), ..ProtoNames::default() }
+impl ProtoSymbolTable {
+    pub fn beside(built_in: fn() -> &'static ProtoSymbolTable) -> ProtoSymbolTable {
+        ProtoSymbolTable { built_in: Some(built_in), ..ProtoSymbolTable::default() }
     }
 
     pub fn add(&mut self, path: &str, file: &Arc<ProtoFile>, budget: &mut WorkBudget) -> Result<(), SchemaError> {
@@ -99,7 +99,7 @@ impl ProtoNames {
         search(scope, name, budget, |full_name| self.type_named(full_name))
     }
 
-    /// Like [`ProtoNames::find_type`], but fails if the type does not exist.
+    /// Like [`ProtoSymbolTable::find_type`], but fails if the type does not exist.
     pub fn resolve(&self, scope: &str, name: &str, budget: &mut WorkBudget) -> Result<&Arc<ProtoType>, SchemaError> {
         self.find_type(scope, name, budget)?.ok_or_else(|| unknown_type(name))
     }
@@ -117,12 +117,12 @@ impl ProtoNames {
         })
     }
 
-    pub fn extension_numbered(&self, extendee: &str, number: i32) -> Option<&Arc<ProtoExtension>> {
+    pub fn extension_by_number(&self, extendee: &str, number: i32) -> Option<&Arc<ProtoExtension>> {
         let key = (extendee.to_owned(), number);
         self.numbered.get(&key).or_else(|| self.built_in_for(extendee)?.numbered.get(&key))
     }
 
-    fn built_in_for(&self, name: &str) -> Option<&'static ProtoNames> {
+    fn built_in_for(&self, name: &str) -> Option<&'static ProtoSymbolTable> {
         self.built_in.filter(|_| name.starts_with("google") || name.starts_with("confluent")).map(|load| load())
     }
 

@@ -9,8 +9,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::layout::{FieldLayout, ProtoHeld};
-use super::names::{ProtoNames, unknown_type};
+use super::layout::{FieldLayout, ProtoValueType};
+use super::names::{ProtoSymbolTable, unknown_type};
 use super::scalar::{parse_float, parse_integer};
 use super::tree::{
     ProtoDeclarations, ProtoEnum, ProtoExtend, ProtoField, ProtoFieldType, ProtoFile, ProtoLabel, ProtoMessage,
@@ -20,14 +20,14 @@ use crate::budget::WorkBudget;
 use crate::terms::SchemaError;
 
 struct ProtoNormalizer<'a> {
-    names: &'a ProtoNames,
+    names: &'a ProtoSymbolTable,
     budget: &'a mut WorkBudget,
 }
 
 /// Fails if the file names a type that does not exist.
 pub(super) fn normalized(
     file: &ProtoFile,
-    names: &ProtoNames,
+    names: &ProtoSymbolTable,
     budget: &mut WorkBudget,
 ) -> Result<ProtoFile, SchemaError> {
     let scope = &file.package;
@@ -77,7 +77,7 @@ impl ProtoNormalizer<'_> {
     fn message(&mut self, message: &mut ProtoMessage, scope: &str) -> Result<(), SchemaError> {
         let scope = &joined(scope, &message.name);
         self.budget.spend(16 + scope.len() / 16)?;
-        message.reserved = one_by_one(&message.reserved);
+        message.reserved = split_ranges(&message.reserved);
         self.options(&mut message.options, scope)?;
         self.fields(&mut message.fields, scope)?;
         message.oneofs.retain(|oneof| !oneof.fields.is_empty());
@@ -87,7 +87,7 @@ impl ProtoNormalizer<'_> {
         }
         message.oneofs.sort_by_key(|oneof| oneof.fields.first().map(|field| field.number));
         for (ranges, options) in std::mem::take(&mut message.extension_ranges) {
-            for range in one_by_one(&[ranges]) {
+            for range in split_ranges(&[ranges]) {
                 let mut options = options.clone();
                 self.options(&mut options, scope)?;
                 message.extension_ranges.push((range, options));
@@ -107,9 +107,9 @@ impl ProtoNormalizer<'_> {
             }
             let layout = FieldLayout::of(field, scope, self.names, self.budget)?;
             let name = match &layout.holds {
-                ProtoHeld::Scalar(scalar) => scalar.name().into(),
-                ProtoHeld::Enum(held, _) | ProtoHeld::Message(held) => format!(".{}", held.name),
-                ProtoHeld::Unknown(name) => return Err(unknown_type(name)),
+                ProtoValueType::Scalar(scalar) => scalar.name().into(),
+                ProtoValueType::Enum(held, _) | ProtoValueType::Message(held) => format!(".{}", held.name),
+                ProtoValueType::Unknown(name) => return Err(unknown_type(name)),
             };
             (field.label, field.kind) = match layout.key {
                 Some(key) => (None, ProtoFieldType::Map(key, name)),
@@ -120,7 +120,7 @@ impl ProtoNormalizer<'_> {
     }
 
     fn enumeration(&mut self, one: &mut ProtoEnum, scope: &str) -> Result<(), SchemaError> {
-        one.reserved = one_by_one(&one.reserved);
+        one.reserved = split_ranges(&one.reserved);
         let begins_with_zero = one.values.first().is_some_and(|value| value.number == 0);
         let rank = |number: i32| (!(begins_with_zero && number == 0), number);
         one.values.sort_by(|a, b| (rank(a.number), &a.name).cmp(&(rank(b.number), &b.name)));
@@ -217,7 +217,7 @@ fn nested(path: &[String], value: ProtoValue) -> ProtoValue {
 }
 
 /// Splits the statements into one per range, with numbers sorted before names.
-fn one_by_one(statements: &[Vec<ProtoRange>]) -> Vec<Vec<ProtoRange>> {
+fn split_ranges(statements: &[Vec<ProtoRange>]) -> Vec<Vec<ProtoRange>> {
     let mut ranges: Vec<_> = statements.iter().flatten().collect();
     ranges.sort_by_key(|range| match range {
         ProtoRange::Name(name) => (Some(name), None),

@@ -4,12 +4,12 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 
-use super::layout::{FieldLayout, ProtoHeld};
-use super::names::{ProtoExtension, ProtoNames, unknown_type};
+use super::layout::{FieldLayout, ProtoValueType};
+use super::names::{ProtoExtension, ProtoSymbolTable, unknown_type};
 use super::parser::parse;
 use super::scalar::ProtoScalar;
-use super::tree::{FIELD_NUMBER_MAX, ProtoOption, ProtoValue, bracketed, deeper};
-use super::wire::{WireField, WireKind, WireMessage, WireWriter, unpacked};
+use super::tree::{FIELD_NUMBER_MAX, ProtoOption, ProtoValue, bracketed, nested_depth};
+use super::wire::{WireField, WireKind, WireMessage, WireWriter, unpack_values};
 use crate::budget::WorkBudget;
 use crate::terms::{SchemaError, Strictness};
 
@@ -23,8 +23,8 @@ const UNKNOWN_TO_CONFLUENT: [&str; 6] = [
     "weak",
 ];
 
-static STANDARD: LazyLock<ProtoNames> = LazyLock::new(|| {
-    let mut names = ProtoNames::default();
+static STANDARD: LazyLock<ProtoSymbolTable> = LazyLock::new(|| {
+    let mut names = ProtoSymbolTable::default();
     let budget = &mut WorkBudget::default();
     let file = parse(include_str!("standard_options.proto"), Strictness::New, budget);
     file.and_then(|file| names.add("standard", &Arc::new(file), budget)).expect("the standard options are valid");
@@ -33,7 +33,7 @@ static STANDARD: LazyLock<ProtoNames> = LazyLock::new(|| {
 
 /// Converts the options of one file. An `owner` is the name of an options message, such as `FieldOptions`.
 pub(super) struct ProtoOptions<'a> {
-    pub names: &'a ProtoNames,
+    pub names: &'a ProtoSymbolTable,
     pub budget: &'a mut WorkBudget,
 }
 
@@ -68,7 +68,7 @@ impl ProtoOptions<'_> {
         let extendee = format!("google.protobuf.{owner}");
         let mut others = Vec::new();
         for found in wire.by_number().filter(|found| found[0].number >= 1000) {
-            let Some(extension) = self.names.extension_numbered(&extendee, found[0].number) else { continue };
+            let Some(extension) = self.names.extension_by_number(&extendee, found[0].number) else { continue };
             let is_meta = extension.name.starts_with("confluent.");
             if as_confluent && !is_meta {
                 continue;
@@ -100,7 +100,7 @@ impl ProtoOptions<'_> {
             return self.write(&field, &value, scope, out);
         }
         self.budget.spend(16)?;
-        let field = standard_fields(owner, |name, _| name == option.name)?.pop().ok_or_else(unfit)?;
+        let field = standard_fields(owner, |name, _| name == option.name)?.pop().ok_or_else(invalid_option_value)?;
         ProtoOptions { names: &STANDARD, budget: self.budget }.write(&field, &value, scope, out)
     }
 
@@ -112,9 +112,9 @@ impl ProtoOptions<'_> {
         out: &mut WireWriter,
     ) -> Result<(), SchemaError> {
         if !(1..=FIELD_NUMBER_MAX).contains(&field.number) {
-            return Err(unfit());
+            return Err(invalid_option_value());
         }
-        let kind = field.wire_kind();
+        let kind = field.wire_type();
         for item in value.items() {
             let before = out.0.len();
             match (item, &field.holds) {
@@ -122,21 +122,25 @@ impl ProtoOptions<'_> {
                     let inner = self.write_entries(field, entries, scope)?;
                     out.field(field.number, kind, 0, &inner.0);
                 }
-                _ if field.key.is_some() => return Err(unfit()),
-                (ProtoValue::Text(text), ProtoHeld::Scalar(scalar))
+                _ if field.key.is_some() => return Err(invalid_option_value()),
+                (ProtoValue::Text(text), ProtoValueType::Scalar(scalar))
                     if *scalar == ProtoScalar::Bytes || *scalar == ProtoScalar::String && is_utf8(text) =>
                 {
                     out.bytes(field.number, text);
                 }
-                (ProtoValue::Word(word), ProtoHeld::Scalar(scalar)) => {
-                    out.bits(field.number, kind, scalar.bits_of(word).ok_or_else(unfit)?);
+                (ProtoValue::Word(word), ProtoValueType::Scalar(scalar)) => {
+                    out.bits(field.number, kind, scalar.bits_of(word).ok_or_else(invalid_option_value)?);
                 }
-                (ProtoValue::Word(word), ProtoHeld::Enum(_, body)) => {
+                (ProtoValue::Word(word), ProtoValueType::Enum(_, body)) => {
                     self.budget.spend(body.values.len() / 4)?;
                     let named = body.values.iter().find(|value| value.name == *word).map(|value| value.number as u64);
-                    out.bits(field.number, kind, named.or_else(|| ProtoScalar::Int32.bits_of(word)).ok_or_else(unfit)?);
+                    out.bits(
+                        field.number,
+                        kind,
+                        named.or_else(|| ProtoScalar::Int32.bits_of(word)).ok_or_else(invalid_option_value)?,
+                    );
                 }
-                _ => return Err(unfit()),
+                _ => return Err(invalid_option_value()),
             }
             self.budget.spend(1 + (out.0.len() - before) / 16)?;
         }
@@ -149,7 +153,7 @@ impl ProtoOptions<'_> {
         entries: &[(String, ProtoValue)],
         scope: &str,
     ) -> Result<WireWriter, SchemaError> {
-        let (name, fields) = self.inside(field)?;
+        let (name, fields) = self.nested_fields(field)?;
         let mut out = WireWriter::default();
         for (key, value) in entries {
             self.budget.spend(fields.len() / 4)?;
@@ -158,7 +162,7 @@ impl ProtoOptions<'_> {
                 self.write(&field, value, scope, &mut out)?;
             } else {
                 let is_meant = |field: &&FieldLayout| field.name == *key || key_of(field) == key;
-                self.write(fields.iter().find(is_meant).ok_or_else(unfit)?, value, scope, &mut out)?;
+                self.write(fields.iter().find(is_meant).ok_or_else(invalid_option_value)?, value, scope, &mut out)?;
             }
         }
         Ok(out)
@@ -171,15 +175,17 @@ impl ProtoOptions<'_> {
         found: &[WireField<'_>],
         depth: usize,
     ) -> Result<Vec<ProtoValue>, SchemaError> {
-        let found = unpacked(found, field.wire_kind(), self.budget)?;
+        let found = unpack_values(found, field.wire_type(), self.budget)?;
         let mut values = Vec::new();
         for parts in found.chunks(if field.is_repeated() { 1 } else { usize::MAX }) {
             let last = parts[parts.len() - 1];
             self.budget.spend(8 + last.bytes.len() / 16)?;
             values.push(match (&field.holds, field.key) {
-                (ProtoHeld::Scalar(_), None) if last.kind == WireKind::Bytes => ProtoValue::Text(last.bytes.into()),
-                (ProtoHeld::Scalar(scalar), None) => ProtoValue::Word(scalar.word_of(last.bits)),
-                (ProtoHeld::Enum(_, body), None) => {
+                (ProtoValueType::Scalar(_), None) if last.kind == WireKind::Bytes => {
+                    ProtoValue::Text(last.bytes.into())
+                }
+                (ProtoValueType::Scalar(scalar), None) => ProtoValue::Word(scalar.literal_of(last.bits)),
+                (ProtoValueType::Enum(_, body), None) => {
                     let named = body.values.iter().find(|value| value.number == last.bits as i32);
                     let word = named.map_or_else(|| (last.bits as i32).to_string(), |value| value.name.clone());
                     self.budget.spend(body.values.len() / 16 + word.len() / 16)?;
@@ -187,7 +193,7 @@ impl ProtoOptions<'_> {
                 }
                 _ => {
                     let wire = WireMessage::merged(parts.iter().map(|part| part.bytes), self.budget)?;
-                    self.entries(field, &wire, deeper(depth)?)?
+                    self.entries(field, &wire, nested_depth(depth)?)?
                 }
             });
         }
@@ -200,7 +206,7 @@ impl ProtoOptions<'_> {
         wire: &WireMessage<'_>,
         depth: usize,
     ) -> Result<ProtoValue, SchemaError> {
-        let (name, fields) = self.inside(field)?;
+        let (name, fields) = self.nested_fields(field)?;
         let mut entries = Vec::new();
         let mut keys = BTreeSet::new();
         for found in wire.by_number() {
@@ -208,7 +214,7 @@ impl ProtoOptions<'_> {
             let number = found[0].number;
             let (key, field) = match fields.iter().find(|field| field.number == number) {
                 Some(field) => (key_of(field).to_owned(), field.clone()),
-                None => match self.names.extension_numbered(&name, number) {
+                None => match self.names.extension_by_number(&name, number) {
                     Some(extension) => (format!("[{}]", extension.name), self.layout_of(extension)?),
                     None => continue,
                 },
@@ -222,22 +228,22 @@ impl ProtoOptions<'_> {
     }
 
     /// The full name and the fields of the message that a field holds.
-    fn inside(&mut self, field: &FieldLayout) -> Result<(String, Vec<FieldLayout>), SchemaError> {
+    fn nested_fields(&mut self, field: &FieldLayout) -> Result<(String, Vec<FieldLayout>), SchemaError> {
         match (field.entry(), &field.holds) {
             (Some(entry), _) => Ok((String::new(), entry.into())),
-            (None, ProtoHeld::Message(held)) => {
+            (None, ProtoValueType::Message(held)) => {
                 self.budget.spend(held.name.len() / 16)?;
-                let message = held.message().ok_or_else(unfit)?;
+                let message = held.message().ok_or_else(invalid_option_value)?;
                 Ok((held.name.clone(), FieldLayout::all(message, &held.name, self.names, self.budget)?))
             }
-            _ => Err(unfit()),
+            _ => Err(invalid_option_value()),
         }
     }
 
     fn extension_of(&mut self, extendee: &str, name: &str, scope: &str) -> Result<FieldLayout, SchemaError> {
-        let extension = self.names.find_extension(scope, name, self.budget)?.ok_or_else(unfit)?;
-        let numbered = self.names.extension_numbered(extendee, extension.field.number);
-        numbered.ok_or_else(unfit).and_then(|_| self.layout_of(extension))
+        let extension = self.names.find_extension(scope, name, self.budget)?.ok_or_else(invalid_option_value)?;
+        let numbered = self.names.extension_by_number(extendee, extension.field.number);
+        numbered.ok_or_else(invalid_option_value).and_then(|_| self.layout_of(extension))
     }
 
     fn layout_of(&mut self, extension: &ProtoExtension) -> Result<FieldLayout, SchemaError> {
@@ -255,7 +261,7 @@ fn standard_fields(owner: &str, is_wanted: impl Fn(&str, i32) -> bool) -> Result
 /// A field's key in the text format, which identifies a group by its type name.
 fn key_of(field: &FieldLayout) -> &str {
     match &field.holds {
-        ProtoHeld::Message(held) if field.is_group => held.name.rsplit('.').next().unwrap_or_default(),
+        ProtoValueType::Message(held) if field.is_group => held.name.rsplit('.').next().unwrap_or_default(),
         _ => &field.name,
     }
 }
@@ -280,6 +286,6 @@ fn is_utf8(bytes: &[u8]) -> bool {
     str::from_utf8(bytes).is_ok()
 }
 
-fn unfit() -> SchemaError {
+fn invalid_option_value() -> SchemaError {
     SchemaError("a Protobuf option is unknown or has a value of the wrong type".into())
 }

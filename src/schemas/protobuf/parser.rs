@@ -8,8 +8,8 @@ use super::scalar::ProtoScalar;
 use super::scanner::ProtoScanner;
 use super::tree::{
     ProtoDeclarations, ProtoEnum, ProtoEnumValue, ProtoExtend, ProtoField, ProtoFieldType, ProtoFile, ProtoImport,
-    ProtoLabel, ProtoMessage, ProtoMethod, ProtoOneof, ProtoOption, ProtoRange, ProtoService, ProtoValue, deeper,
-    is_word, standard_option,
+    ProtoLabel, ProtoMessage, ProtoMethod, ProtoOneof, ProtoOption, ProtoRange, ProtoService, ProtoValue, is_word,
+    nested_depth, standard_option,
 };
 use crate::budget::WorkBudget;
 use crate::terms::{SchemaError, Strictness};
@@ -111,7 +111,7 @@ impl ProtoParser<'_> {
     }
 
     fn message(&mut self, name: &str, depth: usize) -> Result<Arc<ProtoMessage>, SchemaError> {
-        let depth = deeper(depth)?;
+        let depth = nested_depth(depth)?;
         let mut message = ProtoMessage { name: name.into(), ..ProtoMessage::default() };
         self.scanner.expect(b'{')?;
         while self.scanner.has_statement() {
@@ -324,7 +324,7 @@ impl ProtoParser<'_> {
                 return Err(self.scanner.expected("'='"));
             }
             // Normalization turns each part of the path into a nested message.
-            depth = path.len().checked_sub(1).map_or(Ok(0), deeper)?;
+            depth = path.len().checked_sub(1).map_or(Ok(0), nested_depth)?;
         }
         Ok(ProtoOption { name, is_custom, path, value: self.value(depth)? })
     }
@@ -345,9 +345,9 @@ impl ProtoParser<'_> {
 
     fn single_value(&mut self, depth: usize) -> Result<ProtoValue, SchemaError> {
         if self.scanner.take(b'{') {
-            self.entries(b'}', deeper(depth)?)
+            self.entries(b'}', nested_depth(depth)?)
         } else if self.scanner.take(b'<') {
-            self.entries(b'>', deeper(depth)?)
+            self.entries(b'>', nested_depth(depth)?)
         } else if self.scanner.is_at_string() {
             self.scanner.string().map(ProtoValue::Text)
         } else {

@@ -70,7 +70,7 @@ impl ProtoScalar {
         matches!(self, Self::Int64 | Self::Uint64 | Self::Fixed64 | Self::Sfixed64 | Self::Sint64)
     }
 
-    pub fn wire_kind(self) -> WireKind {
+    pub fn wire_type(self) -> WireKind {
         match self {
             Self::Double | Self::Fixed64 | Self::Sfixed64 => WireKind::Fixed64,
             Self::Float | Self::Fixed32 | Self::Sfixed32 => WireKind::Fixed32,
@@ -109,11 +109,11 @@ impl ProtoScalar {
     }
 
     /// The reverse of [`ProtoScalar::bits_of`].
-    pub fn word_of(self, bits: u64) -> String {
+    pub fn literal_of(self, bits: u64) -> String {
         let zigzag = |bits: u64| (bits >> 1) as i64 ^ -((bits & 1) as i64);
         match self {
-            Self::Double => float_word(f64::from_bits(bits)),
-            Self::Float => float_word(f32::from_bits(bits as u32)),
+            Self::Double => float_literal(f64::from_bits(bits)),
+            Self::Float => float_literal(f32::from_bits(bits as u32)),
             Self::Bool => (bits != 0).to_string(),
             Self::Int32 | Self::Sfixed32 => (bits as i32).to_string(),
             Self::Int64 | Self::Sfixed64 => (bits as i64).to_string(),
@@ -143,7 +143,7 @@ pub(super) fn parse_float(word: &str) -> Option<f64> {
 }
 
 /// Formats a number as Java does, except that non-finite values are `inf` or `nan`.
-fn float_word<F: LowerExp + Into<f64> + Copy>(number: F) -> String {
+fn float_literal<F: LowerExp + Into<f64> + Copy>(number: F) -> String {
     let mut word = String::new();
     java_double(number, &mut word);
     word.replace("Infinity", "inf").replace("NaN", "nan")

@@ -119,7 +119,7 @@ impl<'a> ProtoScanner<'a> {
             while *rest.get(length).ok_or_else(|| self.error("unterminated string"))? != quote {
                 length += if rest[length] == b'\\' { 2 } else { 1 };
             }
-            value.extend(unescaped(&rest[..length]).ok_or_else(|| self.error("invalid escape sequence in string"))?);
+            value.extend(unescape(&rest[..length]).ok_or_else(|| self.error("invalid escape sequence in string"))?);
             self.at += length + 2;
         }
         Ok(value)
@@ -161,7 +161,7 @@ impl<'a> ProtoScanner<'a> {
 }
 
 /// Decodes a string with C-style escapes into bytes.
-pub(super) fn unescaped(mut rest: &[u8]) -> Option<Vec<u8>> {
+pub(super) fn unescape(mut rest: &[u8]) -> Option<Vec<u8>> {
     let mut value = Vec::with_capacity(rest.len());
     while let Some(&byte) = rest.split_off_first() {
         if byte != b'\\' {

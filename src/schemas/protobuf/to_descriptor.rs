@@ -9,8 +9,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::layout::ProtoHeld;
-use super::names::{OWN_PATH, ProtoNames, unknown_type};
+use super::layout::ProtoValueType;
+use super::names::{OWN_PATH, ProtoSymbolTable, unknown_type};
 use super::options::ProtoOptions;
 use super::scalar::ProtoScalar;
 use super::tree::{
@@ -29,7 +29,7 @@ const TYPE_MESSAGE: i32 = 11;
 const TYPE_ENUM: i32 = 14;
 
 struct DescriptorWriter<'a> {
-    names: &'a ProtoNames,
+    names: &'a ProtoSymbolTable,
     budget: &'a mut WorkBudget,
     is_proto3: bool,
     /// The files whose types have been referenced.
@@ -38,7 +38,7 @@ struct DescriptorWriter<'a> {
 
 pub(super) fn to_descriptor(
     file: &ProtoFile,
-    names: &ProtoNames,
+    names: &ProtoSymbolTable,
     budget: &mut WorkBudget,
 ) -> Result<Vec<u8>, SchemaError> {
     let mut writer = DescriptorWriter { names, budget, is_proto3: file.is_proto3(), used: BTreeSet::new() };
@@ -51,7 +51,7 @@ pub(super) fn to_descriptor(
     writer.options(&file.options, "FileOptions", 8, scope, &mut body)?;
     let mut out = named(FILE_NAME);
     if !scope.is_empty() {
-        out.bytes(2, loadable(scope));
+        out.bytes(2, sanitized_name(scope));
     }
     writer.imports(file, &mut out)?;
     out.0.extend(body.0);
@@ -178,7 +178,7 @@ impl DescriptorWriter<'_> {
             let field = ProtoField { label: None, kind, name: name.into(), number, options: Vec::new() };
             out.bytes(2, self.field(&field, scope)?);
         }
-        self.options(&[switched_on("map_entry")], "MessageOptions", 7, scope, &mut out)?;
+        self.options(&[enabled_option("map_entry")], "MessageOptions", 7, scope, &mut out)?;
         Ok(out)
     }
 
@@ -192,7 +192,7 @@ impl DescriptorWriter<'_> {
                 (TYPE_MESSAGE, Some(full_name(&joined(scope, &entry_name(field)))))
             }
             ProtoFieldType::Named(name) => {
-                let holds = ProtoHeld::named(name, scope, self.names, self.budget)?;
+                let holds = ProtoValueType::named(name, scope, self.names, self.budget)?;
                 if let Some(value) = standard_option(&field.options, "default")
                     && !self.is_proto3
                     && label != ProtoLabel::Repeated
@@ -201,10 +201,10 @@ impl DescriptorWriter<'_> {
                     out.bytes(7, text);
                 }
                 match holds {
-                    ProtoHeld::Scalar(scalar) => (scalar as i32, None),
-                    ProtoHeld::Enum(..) => (TYPE_ENUM, Some(self.type_name(name, scope)?)),
-                    ProtoHeld::Message(_) => (TYPE_MESSAGE, Some(self.type_name(name, scope)?)),
-                    ProtoHeld::Unknown(name) => return Err(unknown_type(&name)),
+                    ProtoValueType::Scalar(scalar) => (scalar as i32, None),
+                    ProtoValueType::Enum(..) => (TYPE_ENUM, Some(self.type_name(name, scope)?)),
+                    ProtoValueType::Message(_) => (TYPE_MESSAGE, Some(self.type_name(name, scope)?)),
+                    ProtoValueType::Unknown(name) => return Err(unknown_type(&name)),
                 }
             }
         };
@@ -230,23 +230,25 @@ impl DescriptorWriter<'_> {
     }
 
     /// The text of a default value; `None` if the value does not match the type.
-    fn default_text(&mut self, value: &ProtoValue, holds: &ProtoHeld) -> Result<Option<String>, SchemaError> {
+    fn default_text(&mut self, value: &ProtoValue, holds: &ProtoValueType) -> Result<Option<String>, SchemaError> {
         Ok(match (value, holds) {
-            (ProtoValue::Text(text), ProtoHeld::Scalar(ProtoScalar::String)) => String::from_utf8(text.clone()).ok(),
-            (ProtoValue::Text(text), ProtoHeld::Scalar(ProtoScalar::Bytes)) => {
+            (ProtoValue::Text(text), ProtoValueType::Scalar(ProtoScalar::String)) => {
+                String::from_utf8(text.clone()).ok()
+            }
+            (ProtoValue::Text(text), ProtoValueType::Scalar(ProtoScalar::Bytes)) => {
                 let escaped = |byte: &u8| match byte {
                     b'\t' | b'\n' | b'\r' | b' '..=b'~' => byte.escape_ascii().to_string(),
                     _ => format!("\\{byte:03o}"),
                 };
                 Some(text.iter().map(escaped).collect())
             }
-            (ProtoValue::Word(word), ProtoHeld::Scalar(scalar)) => {
-                let text = scalar.bits_of(word).map(|bits| scalar.word_of(bits));
+            (ProtoValue::Word(word), ProtoValueType::Scalar(scalar)) => {
+                let text = scalar.bits_of(word).map(|bits| scalar.literal_of(bits));
                 text.map(|text| text.strip_suffix(".0").unwrap_or(&text).to_owned())
             }
-            (ProtoValue::Word(word), ProtoHeld::Enum(_, body)) => {
+            (ProtoValue::Word(word), ProtoValueType::Enum(_, body)) => {
                 self.budget.spend(body.values.len() / 4)?;
-                body.values.iter().any(|value| value.name == *word).then(|| loadable(word))
+                body.values.iter().any(|value| value.name == *word).then(|| sanitized_name(word))
             }
             _ => None,
         })
@@ -277,7 +279,7 @@ impl DescriptorWriter<'_> {
         let mut options = one.options.clone();
         let has_alias = values.iter().map(|value| value.number).collect::<BTreeSet<_>>().len() < values.len();
         if has_alias && flag(&options, "allow_alias") != Some(true) {
-            options.push(switched_on("allow_alias"));
+            options.push(enabled_option("allow_alias"));
         }
         self.options(&options, "EnumOptions", 3, scope, &mut out)?;
         reserved(&one.reserved, 4, None, &mut out);
@@ -338,23 +340,23 @@ impl DescriptorWriter<'_> {
 /// Starts a descriptor. Every descriptor begins with its name.
 fn named(name: &str) -> WireWriter {
     let mut out = WireWriter::default();
-    out.bytes(1, loadable(name));
+    out.bytes(1, sanitized_name(name));
     out
 }
 
-fn loadable(name: &str) -> String {
+fn sanitized_name(name: &str) -> String {
     name.replace('-', "_")
 }
 
 fn full_name(name: &str) -> String {
-    format!(".{}", loadable(name))
+    format!(".{}", sanitized_name(name))
 }
 
 fn entry_name(map: &ProtoField) -> String {
     camel_case(&format!("_{}_entry", map.name))
 }
 
-fn switched_on(name: &str) -> ProtoOption {
+fn enabled_option(name: &str) -> ProtoOption {
     ProtoOption::standard(name, ProtoValue::Word("true".into()))
 }
 

@@ -10,11 +10,11 @@ use base64::engine::general_purpose::STANDARD;
 use prost_types::{Duration, Timestamp};
 
 use super::codec::{CONFLUENT_DECIMAL, DURATION_SECONDS, MessageForm, MessageLayout, NULL_VALUE, RecordLayouts};
-use super::layout::{FieldLayout, ProtoHeld};
+use super::layout::{FieldLayout, ProtoValueType};
 use super::names::unknown_type;
 use super::scalar::ProtoScalar;
-use super::tree::{ProtoLabel, ProtoValue, camel_case, deeper};
-use super::wire::{WireField, WireMessage, unpacked, utf8};
+use super::tree::{ProtoLabel, ProtoValue, camel_case, nested_depth};
+use super::wire::{WireField, WireMessage, unpack_values, utf8};
 use crate::budget::WorkBudget;
 use crate::decimal::Decimal;
 use crate::json::write_string;
@@ -50,7 +50,7 @@ pub(super) fn decode(
 
 impl ProtoDecoder<'_> {
     fn message(&mut self, message: &MessageLayout, wire: &WireMessage<'_>) -> Result<(), SchemaError> {
-        self.depth = deeper(self.depth)?;
+        self.depth = nested_depth(self.depth)?;
         match message.form {
             MessageForm::Object
                 if self.is_readable
@@ -99,7 +99,8 @@ impl ProtoDecoder<'_> {
         for field in message.fields.values() {
             let at = position(field, wire);
             let is_optional = (message.is_proto3 || self.is_readable) && field.label == Some(ProtoLabel::Optional);
-            let has_default = !is_optional && matches!(field.holds, ProtoHeld::Scalar(_) | ProtoHeld::Enum(..));
+            let has_default =
+                !is_optional && matches!(field.holds, ProtoValueType::Scalar(_) | ProtoValueType::Enum(..));
             let is_shown = match field.oneof {
                 Some(oneof) => at.is_some() && chosen.get(&oneof) == Some(&at),
                 None => at.is_some() || has_default || field.is_repeated(),
@@ -117,7 +118,7 @@ impl ProtoDecoder<'_> {
         let bytes = wire.bytes(2).unwrap_or_default();
         self.out.push('{');
         if !url.is_empty() || !bytes.is_empty() {
-            let held = self.layouts.addressed(url, self.budget)?;
+            let held = self.layouts.resolve_type_url(url, self.budget)?;
             let wire = WireMessage::read(bytes, self.budget)?;
             self.key("@type")?;
             self.string(url)?;
@@ -133,11 +134,11 @@ impl ProtoDecoder<'_> {
     }
 
     fn field(&mut self, field: &FieldLayout, found: &[WireField<'_>]) -> Result<(), SchemaError> {
-        let kind = field.wire_kind();
+        let kind = field.wire_type();
         if !field.is_repeated() {
             return self.value(field, &found.iter().filter(|one| one.kind == kind).copied().collect::<Vec<_>>());
         }
-        let items = unpacked(found, kind, self.budget)?;
+        let items = unpack_values(found, kind, self.budget)?;
         if let (Some(key), Some([_, value])) = (field.key, field.entry()) {
             return self.map(key, &value, &items);
         }
@@ -156,8 +157,8 @@ impl ProtoDecoder<'_> {
         for item in items {
             self.budget.spend(8)?;
             let entry = WireMessage::read(item.bytes, self.budget)?;
-            let bits = entry.all(1).iter().rfind(|one| one.kind == key.wire_kind()).map_or(0, |one| one.bits);
-            let name = if key == ProtoScalar::String { entry.text(1)?.to_owned() } else { key.word_of(bits) };
+            let bits = entry.all(1).iter().rfind(|one| one.kind == key.wire_type()).map_or(0, |one| one.bits);
+            let name = if key == ProtoScalar::String { entry.text(1)?.to_owned() } else { key.literal_of(bits) };
             self.budget.spend(name.len() / 16)?;
             entries.entry(name).or_insert((item.position, WireMessage::default())).1 = entry;
         }
@@ -182,14 +183,14 @@ impl ProtoDecoder<'_> {
         };
         let (bits, bytes) = parts.last().map_or((None, text), |last| (Some(last.bits), last.bytes));
         match &field.holds {
-            ProtoHeld::Scalar(ProtoScalar::String) => self.string(utf8(bytes)?),
-            ProtoHeld::Scalar(ProtoScalar::Bytes) => self.string(&STANDARD.encode(bytes)),
-            ProtoHeld::Scalar(scalar) => self.number(*scalar, bits.or_else(|| scalar.bits_of(word?)).unwrap_or(0)),
-            ProtoHeld::Enum(held, _) if held.name == NULL_VALUE => {
+            ProtoValueType::Scalar(ProtoScalar::String) => self.string(utf8(bytes)?),
+            ProtoValueType::Scalar(ProtoScalar::Bytes) => self.string(&STANDARD.encode(bytes)),
+            ProtoValueType::Scalar(scalar) => self.number(*scalar, bits.or_else(|| scalar.bits_of(word?)).unwrap_or(0)),
+            ProtoValueType::Enum(held, _) if held.name == NULL_VALUE => {
                 *self.out += "null";
                 Ok(())
             }
-            ProtoHeld::Enum(held, _) => {
+            ProtoValueType::Enum(held, _) => {
                 let layout = self.layouts.enumeration(&held.name, self.budget)?;
                 let number = bits.map(|bits| bits as i32).or_else(|| layout.numbers.get(word?).copied());
                 let number = number.unwrap_or(layout.default);
@@ -198,17 +199,17 @@ impl ProtoDecoder<'_> {
                     None => self.number(ProtoScalar::Int32, number as u64),
                 }
             }
-            ProtoHeld::Message(held) => {
+            ProtoValueType::Message(held) => {
                 let message = self.layouts.message(&held.name, self.budget)?;
                 let wire = WireMessage::merged(parts.iter().map(|part| part.bytes), self.budget)?;
                 self.message(message, &wire)
             }
-            ProtoHeld::Unknown(name) => Err(unknown_type(name)),
+            ProtoValueType::Unknown(name) => Err(unknown_type(name)),
         }
     }
 
     fn number(&mut self, scalar: ProtoScalar, bits: u64) -> Result<(), SchemaError> {
-        match scalar.word_of(bits).as_str() {
+        match scalar.literal_of(bits).as_str() {
             "nan" => self.string("NaN"),
             "inf" => self.string("Infinity"),
             "-inf" => self.string("-Infinity"),
@@ -238,7 +239,7 @@ impl ProtoDecoder<'_> {
 
 /// The position of a field's last occurrence that has the expected wire type.
 fn position(field: &FieldLayout, wire: &WireMessage<'_>) -> Option<usize> {
-    wire.all(field.number).iter().rfind(|one| one.kind == field.wire_kind()).map(|one| one.position)
+    wire.all(field.number).iter().rfind(|one| one.kind == field.wire_type()).map(|one| one.position)
 }
 
 fn time_text(form: MessageForm, seconds: i64, nanos: i32) -> Option<String> {

@@ -281,7 +281,7 @@ pub(super) fn camel_case(name: &str) -> String {
 }
 
 /// The depth of a message inside one at `depth`.
-pub(super) fn deeper(depth: usize) -> Result<usize, SchemaError> {
+pub(super) fn nested_depth(depth: usize) -> Result<usize, SchemaError> {
     if depth >= NESTING_MAX {
         return Err(SchemaError(format!("messages are nested more than {NESTING_MAX} levels deep")));
     }

@@ -145,7 +145,7 @@ impl AsRef<[u8]> for WireWriter {
 }
 
 /// Collects the values of this wire type from a field's occurrences, including packed ones.
-pub(super) fn unpacked<'a>(
+pub(super) fn unpack_values<'a>(
     fields: &[WireField<'a>],
     kind: WireKind,
     budget: &mut WorkBudget,

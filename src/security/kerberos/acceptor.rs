@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 use super::ciphers::{CipherKey, encryption_type_name};
 use super::keytab::Keytab;
-use super::messages::{ApRequest, Authenticator, TicketContent, USAGE_AUTHENTICATOR, USAGE_TICKET};
+use super::messages::{ApRequest, Authenticator, EncTicketPart, USAGE_AUTHENTICATOR, USAGE_TICKET};
 use super::names::KerberosName;
 use super::replays::ReplayCache;
 use super::short_names::ShortNameRules;
@@ -19,10 +19,10 @@ use super::tokens::{self, AP_REPLY, AP_REQUEST, GSS_CHECKSUM, NO_SECURITY_LAYER,
 use ottla_base::timestamps::timestamp_text;
 
 /// "No security layer", and the buffer size that Kafka sends with it.
-const OFFER: [u8; 4] = [NO_SECURITY_LAYER, 1, 0, 0];
+const SECURITY_LAYER_OFFER: [u8; 4] = [NO_SECURITY_LAYER, 1, 0, 0];
 /// The size of the channel bindings, their length field and the flags.
 const GSS_CHECKSUM_BYTES_MIN: usize = 24;
-const GSS_FLAGS_AT: usize = 20;
+const GSS_FLAGS_OFFSET: usize = 20;
 const GSS_MUTUAL: u8 = 2;
 
 /// The Kerberos settings of one listener.
@@ -109,7 +109,7 @@ impl KerberosExchange {
         let request = tokens::context_message(AP_REQUEST, token).and_then(ApRequest::decode);
         let request = request.ok_or("the client's first token is not a Kerberos AP-REQ message")?;
         let ticket = acceptor.decrypt_ticket(&request)?;
-        let ticket = TicketContent::decode(&ticket).ok_or("the ticket is malformed")?;
+        let ticket = EncTicketPart::decode(&ticket).ok_or("the ticket is malformed")?;
         let session_key = acceptor.permitted_key(ticket.session_key)?;
         let proof = request.authenticator.decrypt(&session_key, USAGE_AUTHENTICATOR);
         let proof = proof.ok_or("the authenticator was not encrypted with the ticket's session key")?;
@@ -127,7 +127,7 @@ impl KerberosExchange {
         }
         let context = AcceptedContext { client: ticket.client, key };
         // Java also reads this from the checksum, and not from the unauthenticated options of the request.
-        if proof.checksum.is_some_and(|(_, flags)| flags[GSS_FLAGS_AT] & GSS_MUTUAL == 0) {
+        if proof.checksum.is_some_and(|(_, flags)| flags[GSS_FLAGS_OFFSET] & GSS_MUTUAL == 0) {
             return Ok(self.offer(context, proof.sequence.unwrap_or(0)));
         }
         self.state = AcceptorState::Replied(context);
@@ -135,7 +135,7 @@ impl KerberosExchange {
     }
 
     fn offer(&mut self, context: AcceptedContext, sequence: u32) -> KerberosStep {
-        let token = TokenSender::Broker.wrap(&context.key, sequence, &OFFER);
+        let token = TokenSender::Broker.wrap(&context.key, sequence, &SECURITY_LAYER_OFFER);
         self.state = AcceptorState::Offered(context);
         KerberosStep::Continue(token)
     }
@@ -150,7 +150,7 @@ impl KerberosAcceptor {
         let found = self.keytab.key(ticket.encryption_type, ticket.key_version);
         let found = found.filter(|_| self.encryption_types.contains(&ticket.encryption_type));
         found.as_ref().and_then(|(key, _)| ticket.decrypt(key, USAGE_TICKET)).ok_or_else(|| match found {
-            _ if !request.service.is_like(own) => {
+            _ if !request.service.eq_ignore_case(own) => {
                 format!("the ticket is for {}, but this listener's principal is {own}", request.service)
             }
             None => format!(
@@ -175,7 +175,7 @@ impl KerberosAcceptor {
     }
 
     /// RFC 4120, section 3.2.3.
-    fn check(&self, ticket: &TicketContent<'_>, proof: &Authenticator<'_>, now_ms: i64) -> Result<(), String> {
+    fn check(&self, ticket: &EncTicketPart<'_>, proof: &Authenticator<'_>, now_ms: i64) -> Result<(), String> {
         let skew_ms = self.clock_skew_ms;
         if proof.client != ticket.client {
             Err(format!(

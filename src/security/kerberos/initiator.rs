@@ -12,11 +12,11 @@ use super::asn1::{self, Asn1};
 use super::ciphers::CipherKey;
 use super::keytab::Keytab;
 use super::messages::{
-    ApRequest, Authenticator, EncryptedPart, NAME_PRINCIPAL, NAME_SERVICE, PROTOCOL_VERSION, USAGE_AUTHENTICATOR,
+    ApRequest, Authenticator, EncryptedData, NAME_PRINCIPAL, NAME_SERVICE, PROTOCOL_VERSION, USAGE_AUTHENTICATOR,
     typed_bytes,
 };
 use super::names::KerberosName;
-use super::realms::KerberosRealms;
+use super::realms::Krb5Config;
 use super::tokens::{self, AP_REQUEST, GSS_CHECKSUM, NO_SECURITY_LAYER, TokenSender};
 
 const AS_REQUEST: u8 = 10;
@@ -43,12 +43,12 @@ pub struct KerberosClient {
     pub turn: tokio::sync::Semaphore,
     pub(super) principal: KerberosName,
     pub(super) service_name: String,
-    pub(super) realms: KerberosRealms,
+    pub(super) realms: Krb5Config,
     pub(super) encryption_types: Vec<i64>,
     /// `sasl.kerberos.ticket.renew.window.factor`.
     pub(super) renew_factor: f64,
     /// `sasl.kerberos.min.time.before.relogin`.
-    pub(super) relogin_pause_ms: i64,
+    pub(super) relogin_backoff_ms: i64,
 }
 
 /// Where the ticket-granting ticket comes from.
@@ -79,7 +79,7 @@ pub struct KdcExchange<'a> {
 }
 
 /// The KDC's response to a request for a ticket-granting ticket.
-pub enum InitialResponse {
+pub enum AsResponse {
     Ticket(KerberosTicket),
     /// The request must be repeated with pre-authentication, using a key of this encryption type.
     PreauthenticationRequired(i64),
@@ -98,7 +98,7 @@ impl KerberosClient {
     }
 
     /// The principal of the broker at `host`. The name is used as it is, without a DNS lookup.
-    pub fn service_at(&self, host: &str) -> Result<KerberosName, String> {
+    pub fn service_principal(&self, host: &str) -> Result<KerberosName, String> {
         let host = host.trim_end_matches('.').to_lowercase();
         let own = &self.principal.realm;
         if let Some(realm) = self.realms.realm_of_host(&host).filter(|realm| realm != own) {
@@ -113,7 +113,7 @@ impl KerberosClient {
 
     /// Fails if the KDC has rejected the keytab recently. Repeated attempts can lock an Active Directory account.
     pub fn check_relogin(&self, keytab: &Keytab, now_ms: i64) -> Result<(), String> {
-        match now_ms.saturating_sub(keytab.rejected_ms.load(Ordering::Relaxed)) >= self.relogin_pause_ms.min(now_ms) {
+        match now_ms.saturating_sub(keytab.rejected_ms.load(Ordering::Relaxed)) >= self.relogin_backoff_ms.min(now_ms) {
             true => Ok(()),
             false => Err(format!(
                 "the KDC recently rejected the key of {}. Ottla will retry when the keytab changes or \
@@ -124,18 +124,18 @@ impl KerberosClient {
     }
 
     /// Builds the AS-REQ. `preauthentication` is the encryption type that the KDC requested, if any.
-    pub fn initial_request(&self, keytab: &Keytab, preauthentication: Option<i64>, now_ms: i64) -> KdcExchange<'_> {
+    pub fn as_request(&self, keytab: &Keytab, preauthentication: Option<i64>, now_ms: i64) -> KdcExchange<'_> {
         let types = Vec::from_iter(self.encryption_types.iter().copied().filter(|it| keytab.key(*it, 0).is_some()));
         let mut exchange = self.exchange(self.ticket_granting_service(), now_ms);
         let timestamp = asn1::fields(&[(0, asn1::time(now_ms)), (1, asn1::integer(microseconds(now_ms)))]);
         let key = preauthentication.and_then(|encryption_type| keytab.key(encryption_type, u32::MAX));
-        let proof = key.map(|(key, _)| (2, EncryptedPart::encode(&key, 1, &timestamp)));
+        let proof = key.map(|(key, _)| (2, EncryptedData::encode(&key, 1, &timestamp)));
         exchange.request = kdc_request(AS_REQUEST, proof, exchange.body(Some(&self.principal), &types));
         exchange
     }
 
     /// Builds the TGS-REQ.
-    pub fn service_request(&self, granting: &KerberosTicket, service: KerberosName, now_ms: i64) -> KdcExchange<'_> {
+    pub fn tgs_request(&self, granting: &KerberosTicket, service: KerberosName, now_ms: i64) -> KdcExchange<'_> {
         let mut exchange = self.exchange(service, now_ms);
         let body = exchange.body(None, &self.encryption_types);
         let checksum_type = match granting.key.encryption_type() {
@@ -145,7 +145,7 @@ impl KerberosClient {
         };
         let checksum = granting.key.0.checksum(6, &body);
         let proof = granting.authenticator((checksum_type, &checksum), now_ms).encode();
-        let proof = ApRequest::encode(&granting.encoded, EncryptedPart::encode(&granting.key, 7, &proof));
+        let proof = ApRequest::encode(&granting.encoded, EncryptedData::encode(&granting.key, 7, &proof));
         exchange.request = kdc_request(TGS_REQUEST, Some((1, proof)), body);
         exchange
     }
@@ -156,7 +156,7 @@ impl KerberosClient {
 }
 
 impl KdcExchange<'_> {
-    pub fn initial_response(&self, keytab: &Keytab, response: &[u8]) -> Result<InitialResponse, String> {
+    pub fn as_response(&self, keytab: &Keytab, response: &[u8]) -> Result<AsResponse, String> {
         if matches!(kdc_error_code(response), Some(CLIENT_REVOKED | PREAUTHENTICATION_FAILED)) {
             keytab.rejected_ms.store(self.now_ms, Ordering::Relaxed);
         }
@@ -165,13 +165,13 @@ impl KdcExchange<'_> {
             let usable = preauthentication_types(hints).unwrap_or_default().into_iter().find(is_usable);
             let why = "the KDC requires pre-authentication with an encryption type that matches none of the keytab's \
                 AES keys";
-            return Ok(InitialResponse::PreauthenticationRequired(usable.ok_or(why)?));
+            return Ok(AsResponse::PreauthenticationRequired(usable.ok_or(why)?));
         }
-        let key = |part: &EncryptedPart<'_>| Some(keytab.key(part.encryption_type, part.key_version)?.0);
-        self.ticket(AS_REQUEST + 1, response, 3, &key).map(InitialResponse::Ticket)
+        let key = |part: &EncryptedData<'_>| Some(keytab.key(part.encryption_type, part.key_version)?.0);
+        self.ticket(AS_REQUEST + 1, response, 3, &key).map(AsResponse::Ticket)
     }
 
-    pub fn service_response(&self, granting: &KerberosTicket, response: &[u8]) -> Result<KerberosTicket, String> {
+    pub fn tgs_response(&self, granting: &KerberosTicket, response: &[u8]) -> Result<KerberosTicket, String> {
         self.ticket(TGS_REQUEST + 1, response, 8, &|_| Some(granting.key.clone()))
     }
 
@@ -192,14 +192,14 @@ impl KdcExchange<'_> {
         kind: u8,
         response: &[u8],
         usage: u32,
-        key_for: &dyn Fn(&EncryptedPart<'_>) -> Option<CipherKey>,
+        key_for: &dyn Fn(&EncryptedData<'_>) -> Option<CipherKey>,
     ) -> Result<KerberosTicket, String> {
         const MALFORMED: &str = "the KDC's response is malformed";
         if let Some((code, _)) = kdc_error(response) {
             return Err(format!("{} (KDC error {code})", self.error_text(code)));
         }
         let reply = Asn1(response).message(kind).and_then(|it| {
-            Some((KerberosName::decode(it.get(3)?, it.get(4)?)?, it.get(5)?.0, EncryptedPart::decode(it.get(6)?)?))
+            Some((KerberosName::decode(it.get(3)?, it.get(4)?)?, it.get(5)?.0, EncryptedData::decode(it.get(6)?)?))
         });
         let (client, encoded, part) = reply.ok_or(MALFORMED)?;
         let plain = key_for(&part).and_then(|key| part.decrypt(&key, usage));
@@ -210,7 +210,10 @@ impl KdcExchange<'_> {
             Some((typed_bytes(it.get(0)?)?, it.get(2)?.unsigned()?, it.get(7)?.time_ms()?, service))
         });
         let ((encryption_type, key), nonce, end_ms, service) = content.ok_or(MALFORMED)?;
-        if nonce != self.nonce || !service.is_like(&self.service) || !client.is_like(&self.client.principal) {
+        if nonce != self.nonce
+            || !service.eq_ignore_case(&self.service)
+            || !client.eq_ignore_case(&self.client.principal)
+        {
             return Err(format!("the KDC returned a ticket for {service} that does not match the request"));
         }
         let renew_ms = self.now_ms + ((end_ms - self.now_ms) as f64 * self.client.renew_factor) as i64;
@@ -257,7 +260,7 @@ impl KerberosLogin {
             sequence: Some(sequence),
             ..ticket.authenticator((GSS_CHECKSUM, &CONTEXT_FLAGS), now_ms)
         };
-        let proof = EncryptedPart::encode(&ticket.key, USAGE_AUTHENTICATOR, &proof.encode());
+        let proof = EncryptedData::encode(&ticket.key, USAGE_AUTHENTICATOR, &proof.encode());
         let first_token = tokens::context_token(AP_REQUEST, &ApRequest::encode(&ticket.encoded, proof));
         Ok(KerberosLogin { first_token, key: CipherKey::new(encryption_type, &subkey)?, sequence })
     }

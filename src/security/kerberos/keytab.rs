@@ -16,7 +16,7 @@ use super::names::KerberosName;
 use crate::material::ReadFile;
 
 /// Unauthenticated clients can cause the file to be read, but not more often than this.
-const EARLY_RELOAD_PAUSE_MS: u64 = 100;
+const EARLY_RELOAD_BACKOFF_MS: u64 = 100;
 
 /// The keys of a principal, which change when the file is read again.
 #[derive(Debug)]
@@ -82,7 +82,7 @@ impl Keytab {
 
     /// True if the caller may reload the file ahead of schedule.
     pub(super) fn claim_early_reload(&self, now_ms: i64) -> bool {
-        let claim = |last_ms: i64| (last_ms.abs_diff(now_ms) >= EARLY_RELOAD_PAUSE_MS).then_some(now_ms);
+        let claim = |last_ms: i64| (last_ms.abs_diff(now_ms) >= EARLY_RELOAD_BACKOFF_MS).then_some(now_ms);
         self.early_reload_ms.fetch_update(Ordering::Relaxed, Ordering::Relaxed, claim).is_ok()
     }
 
@@ -96,7 +96,7 @@ impl Keytab {
 
     fn keys_in(&self, bytes: &[u8]) -> Result<Vec<(u32, CipherKey)>, String> {
         let all = entries(bytes).ok_or("not a keytab file (format version 2), or the file is truncated")?;
-        let own = Vec::from_iter(all.iter().filter(|entry| entry.principal.is_like(&self.principal)));
+        let own = Vec::from_iter(all.iter().filter(|entry| entry.principal.eq_ignore_case(&self.principal)));
         let usable =
             |entry: &&KeytabEntry<'_>| Some((entry.version, CipherKey::new(entry.encryption_type, entry.key).ok()?));
         let mut keys = Vec::from_iter(own.iter().rev().filter_map(usable));

@@ -17,7 +17,7 @@ const USAGE_AP_REPLY: u32 = 12;
 const TICKET_INVALID: u32 = 1 << 24;
 
 /// `EncryptedData`.
-pub struct EncryptedPart<'a> {
+pub struct EncryptedData<'a> {
     pub encryption_type: i64,
     /// The version of a long-term key; 0 if the message names none.
     pub key_version: u32,
@@ -28,12 +28,12 @@ pub struct EncryptedPart<'a> {
 pub struct ApRequest<'a> {
     /// The service that the ticket claims to be for. It is not authenticated.
     pub service: KerberosName,
-    pub ticket: EncryptedPart<'a>,
-    pub authenticator: EncryptedPart<'a>,
+    pub ticket: EncryptedData<'a>,
+    pub authenticator: EncryptedData<'a>,
 }
 
 /// `EncTicketPart`: what the KDC tells the service.
-pub struct TicketContent<'a> {
+pub struct EncTicketPart<'a> {
     pub is_invalid: bool,
     pub session_key: (i64, &'a [u8]),
     pub client: KerberosName,
@@ -52,10 +52,10 @@ pub struct Authenticator<'a> {
     pub sequence: Option<u32>,
 }
 
-impl<'a> EncryptedPart<'a> {
-    pub fn decode(value: Asn1<'a>) -> Option<EncryptedPart<'a>> {
+impl<'a> EncryptedData<'a> {
+    pub fn decode(value: Asn1<'a>) -> Option<EncryptedData<'a>> {
         let fields = value.fields()?;
-        Some(EncryptedPart {
+        Some(EncryptedData {
             encryption_type: fields.get(0)?.integer()?,
             key_version: fields.optional(1, Asn1::unsigned)?.unwrap_or(0),
             cipher: fields.get(2)?.bytes()?,
@@ -80,8 +80,8 @@ impl<'a> ApRequest<'a> {
         (numbers == [PROTOCOL_VERSION, 14, PROTOCOL_VERSION]).then_some(())?;
         Some(ApRequest {
             service: KerberosName::decode(ticket.get(1)?, ticket.get(2)?)?,
-            ticket: EncryptedPart::decode(ticket.get(3)?)?,
-            authenticator: EncryptedPart::decode(request.get(4)?)?,
+            ticket: EncryptedData::decode(ticket.get(3)?)?,
+            authenticator: EncryptedData::decode(request.get(4)?)?,
         })
     }
 
@@ -93,10 +93,10 @@ impl<'a> ApRequest<'a> {
     }
 }
 
-impl<'a> TicketContent<'a> {
-    pub fn decode(plain: &'a [u8]) -> Option<TicketContent<'a>> {
+impl<'a> EncTicketPart<'a> {
+    pub fn decode(plain: &'a [u8]) -> Option<EncTicketPart<'a>> {
         let fields = Asn1(plain).message(3)?;
-        Some(TicketContent {
+        Some(EncTicketPart {
             is_invalid: fields.get(0)?.flags()? & TICKET_INVALID != 0,
             session_key: typed_bytes(fields.get(1)?)?,
             client: KerberosName::decode(fields.get(2)?, fields.get(3)?)?,
@@ -139,7 +139,7 @@ impl<'a> Authenticator<'a> {
     pub fn reply(&self, session_key: &CipherKey, sequence: u32) -> Vec<u8> {
         let times =
             [(0, asn1::time(self.time_ms)), (1, asn1::integer(self.microseconds)), (3, asn1::integer(sequence))];
-        let encrypted = EncryptedPart::encode(session_key, USAGE_AP_REPLY, &asn1::message(27, &times));
+        let encrypted = EncryptedData::encode(session_key, USAGE_AP_REPLY, &asn1::message(27, &times));
         asn1::message(15, &[(0, asn1::integer(PROTOCOL_VERSION)), (1, asn1::integer(15)), (2, encrypted)])
     }
 }

@@ -30,11 +30,11 @@ mod tokens;
 
 pub use acceptor::{KerberosAcceptor, KerberosExchange, KerberosStep};
 pub use initiator::{
-    InitialResponse, KdcExchange, KerberosClient, KerberosLogin, KerberosTicket, TicketSource, kdc_error_code,
+    AsResponse, KdcExchange, KerberosClient, KerberosLogin, KerberosTicket, TicketSource, kdc_error_code,
 };
 pub use keytab::Keytab;
 pub use names::KerberosName;
-pub use realms::{DEFAULT_KRB5_CONF, KerberosRealms, krb5_conf_path};
+pub use realms::{DEFAULT_KRB5_CONF, Krb5Config, krb5_conf_path};
 pub use replays::ReplayCache;
 pub use short_names::ShortNameRules;
 pub use ticket_cache::cached_ticket;

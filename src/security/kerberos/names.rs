@@ -28,7 +28,7 @@ impl KerberosName {
     }
 
     /// Java and Active Directory ignore case when they compare principals.
-    pub(super) fn is_like(&self, other: &KerberosName) -> bool {
+    pub(super) fn eq_ignore_case(&self, other: &KerberosName) -> bool {
         self.realm.eq_ignore_ascii_case(&other.realm)
             && self.parts.len() == other.parts.len()
             && self.parts.iter().zip(&other.parts).all(|(one, other)| one.eq_ignore_ascii_case(other))

@@ -14,7 +14,7 @@ const NAME_BYTES_MAX: usize = 256;
 
 /// The settings of `krb5.conf`, with the Java options that override them.
 #[derive(Clone, Debug)]
-pub struct KerberosRealms {
+pub struct Krb5Config {
     path: String,
     /// The path of each relation, such as `["realms", "EXAMPLE.COM", "kdc"]`, and its value, in the file's order.
     relations: Vec<(Vec<String>, String)>,
@@ -29,16 +29,12 @@ pub fn krb5_conf_path(java: &JavaOptions) -> &str {
     java.value("java.security.krb5.conf").or_else(of_variable).unwrap_or(DEFAULT_KRB5_CONF)
 }
 
-impl KerberosRealms {
+impl Krb5Config {
     /// The default file may be missing, since a broker that only accepts tickets needs no KDC.
-    pub fn read(java: &JavaOptions, read_file: ReadFile<'_>) -> Result<KerberosRealms, String> {
+    pub fn read(java: &JavaOptions, read_file: ReadFile<'_>) -> Result<Krb5Config, String> {
         let path = krb5_conf_path(java);
-        let mut realms = KerberosRealms {
-            path: path.to_owned(),
-            relations: Vec::new(),
-            file_count: 0,
-            has_skipped_directory: false,
-        };
+        let mut realms =
+            Krb5Config { path: path.to_owned(), relations: Vec::new(), file_count: 0, has_skipped_directory: false };
         let kdcs = match (java.value("java.security.krb5.realm"), java.value("java.security.krb5.kdc")) {
             (Some(realm), Some(kdcs)) => Some((realm, kdcs)),
             (None, None) => None,
@@ -204,9 +200,9 @@ fn kdc_address(text: &str) -> Option<(String, u16)> {
 mod tests {
     use super::*;
 
-    fn realms(text: &str) -> Result<KerberosRealms, String> {
+    fn realms(text: &str) -> Result<Krb5Config, String> {
         let read = |path: &str| Ok(if path == "more" { "[realms]\nB = {\nkdc = b\n}" } else { text }.into());
-        KerberosRealms::read(&JavaOptions::default(), &read)
+        Krb5Config::read(&JavaOptions::default(), &read)
     }
 
     #[test]

@@ -8,11 +8,11 @@ use super::acceptor::KerberosAcceptor;
 use super::initiator::{KerberosClient, TicketSource};
 use super::keytab::Keytab;
 use super::names::KerberosName;
-use super::realms::{KerberosRealms, krb5_conf_path};
+use super::realms::{Krb5Config, krb5_conf_path};
 use super::short_names::ShortNameRules;
 use super::ticket_cache::cached_ticket;
 use crate::jaas::{LoginEntry, LoginModule};
-use crate::material::Surroundings;
+use crate::material::JavaEnvironment;
 use ottla_config::{BrokerSettings, security_variables};
 
 const SERVICE_NAME: &str = "sasl.kerberos.service.name";
@@ -20,15 +20,15 @@ const SERVICE_NAME: &str = "sasl.kerberos.service.name";
 /// The login module, and the files that it refers to.
 pub struct KerberosModule<'a> {
     entry: &'a LoginEntry,
-    realms: KerberosRealms,
-    around: Surroundings<'a>,
+    realms: Krb5Config,
+    around: JavaEnvironment<'a>,
 }
 
 impl<'a> KerberosModule<'a> {
-    pub fn find(entries: &'a [LoginEntry], around: Surroundings<'a>) -> Result<KerberosModule<'a>, String> {
+    pub fn find(entries: &'a [LoginEntry], around: JavaEnvironment<'a>) -> Result<KerberosModule<'a>, String> {
         let entry = entries.iter().find(|entry| entry.module == LoginModule::Kerberos);
         let entry = entry.ok_or("the JAAS configuration has no Krb5LoginModule, which GSSAPI (Kerberos) requires")?;
-        Ok(KerberosModule { entry, realms: KerberosRealms::read(around.java, around.read_file)?, around })
+        Ok(KerberosModule { entry, realms: Krb5Config::read(around.java, around.read_file)?, around })
     }
 
     pub fn acceptor(
@@ -41,7 +41,7 @@ impl<'a> KerberosModule<'a> {
             self.keytab()?.ok_or("Krb5LoginModule requires useKeyTab=true, keyTab and principal on a broker")?;
         let rules =
             ShortNameRules::parse(&settings.sasl_kerberos_principal_to_local_rules, self.realms.default_realm())?;
-        if rules.is_useless() {
+        if rules.never_matches() {
             return Err(format!(
                 "no Kerberos principal can be mapped to a user. Set default_realm in {}, or add a RULE to \
                  sasl.kerberos.principal.to.local.rules",
@@ -80,7 +80,7 @@ impl<'a> KerberosModule<'a> {
             source,
             kdcs: self.realms.kdcs(&principal.realm)?,
             preferred_kdc: 0.into(),
-            relogin_pause_ms: settings.sasl_kerberos_min_time_before_relogin,
+            relogin_backoff_ms: settings.sasl_kerberos_min_time_before_relogin,
             tickets: Default::default(),
             turn: tokio::sync::Semaphore::new(1),
             principal,
@@ -126,7 +126,7 @@ impl<'a> KerberosModule<'a> {
         let ticket = bytes.and_then(|bytes| cached_ticket(&bytes));
         let client = ticket.map_err(|why| format!("credential cache {path}: {why}"))?.client;
         match self.principal()? {
-            Some(wanted) if !wanted.is_like(&client) => {
+            Some(wanted) if !wanted.eq_ignore_case(&client) => {
                 Err(format!("credential cache {path} belongs to {client}, but the JAAS principal is {wanted}"))
             }
             _ => Ok((client, TicketSource::Cache(path.to_owned()))),

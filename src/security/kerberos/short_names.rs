@@ -36,7 +36,7 @@ impl ShortNameRules {
     }
 
     /// True if no principal can ever match.
-    pub(super) fn is_useless(&self) -> bool {
+    pub(super) fn never_matches(&self) -> bool {
         self.default_realm.is_none() && self.rules.iter().all(Option::is_none)
     }
 

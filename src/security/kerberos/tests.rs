@@ -5,7 +5,7 @@ use std::sync::Arc;
 use proptest::prelude::*;
 
 use super::ciphers::CipherKey;
-use super::messages::{EncryptedPart, NAME_PRINCIPAL, NAME_SERVICE, USAGE_TICKET, encode_typed_bytes};
+use super::messages::{EncryptedData, NAME_PRINCIPAL, NAME_SERVICE, USAGE_TICKET, encode_typed_bytes};
 use super::tokens::TokenSender;
 use super::*;
 
@@ -49,7 +49,7 @@ fn ticket(client: &str, service_key: &[u8], flags: u32, [start, end]: [i64; 2]) 
         (7, asn1::time(NOW_MS + end * MINUTE_MS)),
     ];
     let part =
-        EncryptedPart::encode(&CipherKey::new(18, service_key).unwrap(), USAGE_TICKET, &asn1::message(3, &content));
+        EncryptedData::encode(&CipherKey::new(18, service_key).unwrap(), USAGE_TICKET, &asn1::message(3, &content));
     let fields = [(0, asn1::integer(5)), (1, asn1::string("A")), (2, name("kafka@A").encode(NAME_SERVICE)), (3, part)];
     let key = CipherKey::new(20, &session_key).unwrap();
     KerberosTicket { client, renew_ms: 0.into(), end_ms: 0, key, encoded: asn1::message(1, &fields) }

@@ -2,7 +2,7 @@
 
 use super::asn1::Asn1;
 use super::ciphers::CipherKey;
-use crate::{der, same_secret};
+use crate::{der, secrets_equal};
 
 /// The encoded object identifier 1.2.840.113554.1.2.2.
 const KERBEROS_OID: &[u8] = b"\x06\x09\x2a\x86\x48\x86\xf7\x12\x01\x02\x02";
@@ -45,7 +45,7 @@ impl TokenSender {
         let mut payload = rotated.to_vec();
         payload.rotate_left(rotation.checked_rem(rotated.len())?);
         let checksum = payload.split_off(rotated.len().checked_sub(checksum_bytes)?);
-        same_secret(&checksum, &self.checksum(key, sequence, &payload)).then_some(payload)
+        secrets_equal(&checksum, &self.checksum(key, sequence, &payload)).then_some(payload)
     }
 
     fn prefix(self) -> [u8; 4] {

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
 
-use crate::identity_provider::{ClientProof, TokenOrigin};
+use crate::identity_provider::{OAuthClientAuth, TokenOrigin};
 use crate::kerberos::TicketSource;
-use crate::logins::{Credentials, Login, LoginReader, OutgoingLogin};
-use crate::material::{self, End, ReadFile, Surroundings, material_of};
+use crate::logins::{Credentials, Login, OutgoingLogin, SaslSettingsReader};
+use crate::material::{self, End, JavaEnvironment, ReadFile, read_tls_material};
 use crate::tls::TlsClient;
 use ottla_config::{ClientSettings, Config, SecurityProtocol};
 
@@ -30,14 +30,14 @@ impl OutgoingSecurity {
         mechanism: &str,
         read_file: ReadFile<'_>,
     ) -> Result<OutgoingSecurity, String> {
-        let logins = LoginReader::new(Surroundings { java: config.java(), read_file });
-        OutgoingSecurity::of_node(config, listener, credentials(config, listener, mechanism, &logins)?, read_file)
+        let logins = SaslSettingsReader::new(JavaEnvironment { java: config.java(), read_file });
+        OutgoingSecurity::for_node(config, listener, credentials(config, listener, mechanism, &logins)?, read_file)
     }
 
     /// The connection settings for a CLI command. The error names the setting.
     pub fn of_command(client: &ClientSettings, read_file: ReadFile<'_>) -> Result<OutgoingSecurity, String> {
-        let around = Surroundings { java: &client.java, read_file };
-        let login = || LoginReader::new(around).of_client(&client.security, &client.mechanism);
+        let around = JavaEnvironment { java: &client.java, read_file };
+        let login = || SaslSettingsReader::new(around).of_client(&client.security, &client.mechanism);
         let credentials = client.protocol.has_sasl().then(login).transpose()?;
         let tls = || TlsClient::new(material::read(&client.security, End::Outgoing, around)?);
         Ok(OutgoingSecurity::new("", client.protocol.has_tls().then(tls).transpose()?, credentials))
@@ -52,7 +52,7 @@ impl OutgoingSecurity {
         match &source.origin {
             TokenOrigin::Unsigned(_) => false,
             TokenOrigin::File(_) => true,
-            TokenOrigin::Endpoint(endpoint) => matches!(endpoint.proof, ClientProof::AssertionFile(_)),
+            TokenOrigin::Endpoint(endpoint) => matches!(endpoint.proof, OAuthClientAuth::AssertionFile(_)),
         }
     }
 
@@ -64,13 +64,13 @@ impl OutgoingSecurity {
         })
     }
 
-    pub(super) fn of_node(
+    pub(super) fn for_node(
         config: &Config,
         listener: &str,
         credentials: Option<OutgoingLogin>,
         read_file: ReadFile<'_>,
     ) -> Result<OutgoingSecurity, String> {
-        let tls = || TlsClient::new(material_of(config, listener, false, read_file)?);
+        let tls = || TlsClient::new(read_tls_material(config, listener, false, read_file)?);
         let tls = config.protocol_of(listener).is_some_and(SecurityProtocol::has_tls).then(tls).transpose();
         Ok(OutgoingSecurity::new(
             listener,
@@ -98,10 +98,10 @@ pub(super) fn credentials(
     config: &Config,
     listener: &str,
     mechanism: &str,
-    reader: &LoginReader<'_>,
+    reader: &SaslSettingsReader<'_>,
 ) -> Result<Option<OutgoingLogin>, String> {
     let has_sasl = config.protocol_of(listener).is_some_and(SecurityProtocol::has_sasl);
-    let login = has_sasl.then(|| reader.of_node(config, listener, mechanism)).transpose()?;
+    let login = has_sasl.then(|| reader.for_node(config, listener, mechanism)).transpose()?;
     match login.as_ref().and_then(OutgoingLogin::missing) {
         Some(why) if !config.is_alone() => Err(why.to_owned()),
         _ => Ok(login),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::*;
 use crate::identity_provider::TokenOrigin;
 use crate::sasl::SaslMechanism;
-use ottla_config::{BROKER_ROWS, Honoured, Sources};
+use ottla_config::{BROKER_ROWS, SettingSupport, Sources};
 
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 
@@ -227,8 +227,9 @@ fn a_value_that_is_not_understood_ends_the_start_for_every_security_key() {
     let is_of_security = |key: &str| {
         starts.iter().any(|start| key.starts_with(start)) || key.contains("policy.class") || key.contains("reauth")
     };
-    let rows =
-        BROKER_ROWS.iter().filter(|row| is_of_security(row.name) && !matches!(row.honoured, Honoured::Ignored(_)));
+    let rows = BROKER_ROWS
+        .iter()
+        .filter(|row| is_of_security(row.name) && !matches!(row.honoured, SettingSupport::Ignored(_)));
     let mut accepted = Vec::new();
     let mut count = 0;
     for row in rows.filter(|row| !FREE_TEXTS.contains(&row.name)) {

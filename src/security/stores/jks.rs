@@ -101,14 +101,16 @@ pub fn entries(bytes: &[u8], password: Option<&Secret>) -> Result<Vec<JksEntry>,
 /// Decrypts the key of an entry, and returns it in PKCS8 format.
 pub fn unprotect(protected: &[u8], password: &Secret) -> Result<Vec<u8>, String> {
     /// PBEWithMD5AndTripleDES.
-    const OF_JCEKS: &[u8] = b"\x2b\x06\x01\x04\x01\x2a\x02\x13\x01";
+    const JCEKS_PBE_OID: &[u8] = b"\x2b\x06\x01\x04\x01\x2a\x02\x13\x01";
     let parts = der::first(protected).and_then(|info| {
         let algorithm = der::first(info.content)?;
         Some((der::first(algorithm.content)?, der::first(algorithm.rest)?.content))
     });
     match parts.ok_or("malformed private key")? {
-        (id, content) if id.content == OF_JCEKS => decrypted(id.rest, content, password).ok_or(WRONG_PASSWORD.into()),
-        (_, content) => unmasked(content, password),
+        (id, content) if id.content == JCEKS_PBE_OID => {
+            decrypted(id.rest, content, password).ok_or(WRONG_PASSWORD.into())
+        }
+        (_, content) => decrypt_jks_key(content, password),
     }
 }
 
@@ -116,13 +118,13 @@ pub fn unprotect(protected: &[u8], password: &Secret) -> Result<Vec<u8>, String>
 /// IV.
 fn decrypted(parameters: &[u8], content: &[u8], password: &Secret) -> Option<Vec<u8>> {
     /// As in Java.
-    const ROUNDS_MAX: u32 = 5_000_000;
+    const ITERATIONS_MAX: u32 = 5_000_000;
     let salt = der::first(der::first(parameters)?.content)?;
     let rounds = der::first(salt.rest)?
         .content
         .iter()
         .try_fold(0u32, |number, byte| number.checked_mul(256)?.checked_add((*byte).into()));
-    let rounds = rounds.filter(|rounds| (1..=ROUNDS_MAX).contains(rounds) && salt.content.len() == 8)?;
+    let rounds = rounds.filter(|rounds| (1..=ITERATIONS_MAX).contains(rounds) && salt.content.len() == 8)?;
     let mut derived = Vec::new();
     for half in salt.content.chunks(4) {
         let round =
@@ -135,7 +137,7 @@ fn decrypted(parameters: &[u8], content: &[u8], password: &Secret) -> Option<Vec
 }
 
 /// Decrypts a JKS key, which is stored as a salt, the key masked with a stream of hashes, and a checksum.
-fn unmasked(content: &[u8], password: &Secret) -> Result<Vec<u8>, String> {
+fn decrypt_jks_key(content: &[u8], password: &Secret) -> Result<Vec<u8>, String> {
     let parts = content.split_first_chunk::<SHA1_BYTES>();
     let parts = parts.and_then(|(salt, rest)| Some((salt, rest.split_last_chunk::<SHA1_BYTES>()?)));
     let (salt, (hidden, checksum)) = parts.ok_or("malformed private key")?;

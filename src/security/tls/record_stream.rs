@@ -68,10 +68,10 @@ impl PartialRecord {
 }
 
 /// The plaintext stream on top of TLS, for a server or a client.
-pub(super) struct Decrypted<S>(pub(super) S);
+pub(super) struct DecryptedStream<S>(pub(super) S);
 
 /// A record is longer than its plaintext, so a low-water mark given in plaintext bytes is never too high.
-impl Duplex for Decrypted<server::TlsStream<RecordStream>> {
+impl Duplex for DecryptedStream<server::TlsStream<RecordStream>> {
     fn set_low_water_mark(&self, bytes: usize) -> io::Result<()> {
         self.0.get_ref().0.stream.set_low_water_mark(bytes)
     }
@@ -82,15 +82,15 @@ impl Duplex for Decrypted<server::TlsStream<RecordStream>> {
     }
 }
 
-impl Duplex for Decrypted<client::TlsStream<RecordStream>> {}
+impl Duplex for DecryptedStream<client::TlsStream<RecordStream>> {}
 
-impl<S: AsyncRead + Unpin> AsyncRead for Decrypted<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for DecryptedStream<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.0).poll_read(cx, buf)
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Decrypted<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for DecryptedStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.0).poll_write(cx, bytes)
     }

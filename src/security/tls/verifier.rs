@@ -6,8 +6,8 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, ProtocolVersion, SignatureScheme};
 
 use super::signatures;
-use crate::names::{alternative_names, is_of_host};
-use crate::trust::{OtherSide, Trust};
+use crate::names::{alternative_names, is_valid_for_host};
+use crate::trust::{TlsPeerRole, TrustedCertificates};
 
 /// Java rejects handshake messages above 32 KiB, and TLS limits the list of issuer names to 64 KiB.
 const ISSUERS_BYTES_MAX: usize = 30_000;
@@ -15,21 +15,21 @@ const ISSUERS_BYTES_MAX: usize = 30_000;
 /// Accepts a trusted server certificate. If host name verification is enabled, it must also match the host.
 #[derive(Debug)]
 pub struct ServerVerifier {
-    pub trust: Trust,
+    pub trust: TrustedCertificates,
     pub checks_host_names: bool,
 }
 
 /// Accepts a trusted client certificate.
 #[derive(Debug)]
 pub struct ClientVerifier {
-    trust: Trust,
+    trust: TrustedCertificates,
     is_required: bool,
     /// The issuer names sent to clients. Java clients only present a certificate from one of these issuers.
     issuers: Vec<DistinguishedName>,
 }
 
 impl ClientVerifier {
-    pub fn new(trust: Trust, is_required: bool) -> ClientVerifier {
+    pub fn new(trust: TrustedCertificates, is_required: bool) -> ClientVerifier {
         let mut subjects: Vec<Vec<u8>> = trust.subjects().collect();
         // With an empty list, clients present whichever certificate they have.
         if subjects.iter().map(|subject| subject.len() + 2).sum::<usize>() > ISSUERS_BYTES_MAX {
@@ -79,8 +79,8 @@ impl ServerCertVerifier for ServerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.trust.check(own, issuers, OtherSide::Server, millis(now))?;
-        match !self.checks_host_names || is_of_host(own, &host.to_str()) {
+        self.trust.check(own, issuers, TlsPeerRole::Server, millis(now))?;
+        match !self.checks_host_names || is_valid_for_host(own, &host.to_str()) {
             true => Ok(ServerCertVerified::assertion()),
             false => Err(CertificateError::NotValidForNameContext {
                 expected: host.to_owned(),
@@ -108,7 +108,7 @@ impl ClientCertVerifier for ClientVerifier {
         issuers: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.trust.check(own, issuers, OtherSide::Client, millis(now))?;
+        self.trust.check(own, issuers, TlsPeerRole::Client, millis(now))?;
         Ok(ClientCertVerified::assertion())
     }
 

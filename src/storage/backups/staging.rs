@@ -63,7 +63,9 @@ impl StagedBackup {
             metadata.back_up(&first.join("metadata")).map_err(|error| failed(first, error))?;
         }
         for (number, folder) in (1..).zip(&folders) {
-            staged.add_folder(folder, PathBuf::from(format!("{number}")), &growing).map_err(|e| failed(folder, e))?;
+            staged
+                .add_directory(folder, PathBuf::from(format!("{number}")), &growing)
+                .map_err(|e| failed(folder, e))?;
         }
         staged.files.sort_by_key(|file| file.modified_s);
         Ok(staged)
@@ -71,12 +73,12 @@ impl StagedBackup {
 
     /// Returns a data directory that is running out of space while the links retain batches that it has deleted.
     /// Blocking.
-    pub fn endangered_directory(&self) -> Option<&Path> {
+    pub fn low_space_directory(&self) -> Option<&Path> {
         let is_endangered = |(directory, dead_bytes): &(&Arc<DataDir>, &u64)| {
             let file_bytes = directory.engine().file_bytes();
             let low_bytes = 2 * (directory.reserve().bytes() + file_bytes);
             directory.space().is_some_and(|space| space.usable_bytes < low_bytes)
-                && self.kept_bytes(directory, **dead_bytes) >= file_bytes / 2
+                && self.retained_bytes(directory, **dead_bytes) >= file_bytes / 2
         };
         self.directories.iter().zip(&self.dead_bytes).find(is_endangered).map(|(it, _)| it.path.as_path())
     }
@@ -90,7 +92,7 @@ impl StagedBackup {
 
     /// The space that the links keep from being freed: that of deleted files, and that of newly deleted batches in
     /// files that are not rewritten because of their links.
-    fn kept_bytes(&self, directory: &DataDir, dead_bytes_before: u64) -> u64 {
+    fn retained_bytes(&self, directory: &DataDir, dead_bytes_before: u64) -> u64 {
         let folder = directory.path.join(STAGING).join("records");
         let mut deleted_bytes = 0;
         let mut linked_bytes = 0;
@@ -104,13 +106,13 @@ impl StagedBackup {
         deleted_bytes + directory.engine().figures().dead_bytes.saturating_sub(dead_bytes_before).min(linked_bytes)
     }
 
-    fn add_folder(&mut self, folder: &Path, name: PathBuf, growing: &[FilePrefix]) -> io::Result<()> {
+    fn add_directory(&mut self, folder: &Path, name: PathBuf, growing: &[FilePrefix]) -> io::Result<()> {
         self.folders.push(name.clone());
         for path in entries(folder)? {
             let name = name.join(path.file_name().unwrap_or_default());
             let metadata = fs::metadata(&path)?;
             if metadata.is_dir() {
-                self.add_folder(&path, name, growing)?;
+                self.add_directory(&path, name, growing)?;
                 continue;
             }
             let prefix = growing.iter().find(|prefix| prefix.path == path);
@@ -134,16 +136,16 @@ fn check_links(directory: &DataDir, folder: &Path) -> io::Result<()> {
     let has_links = fs::hard_link(&file, &link).and_then(|()| fs::remove_file(&link)).is_ok();
     fs::remove_file(&file)?;
     let Some(space) = directory.space().filter(|_| !has_links) else { return Ok(()) };
-    if bytes_below(&directory.path.join("records")) + 2 * directory.reserve().bytes() <= space.usable_bytes {
+    if directory_bytes(&directory.path.join("records")) + 2 * directory.reserve().bytes() <= space.usable_bytes {
         return Ok(());
     }
     Err(io::Error::other("this file system has no hard links, and no space for a temporary copy of the data directory"))
 }
 
 /// The total size of the files under `path`. This is an estimate, because the files are changing.
-fn bytes_below(path: &Path) -> u64 {
+fn directory_bytes(path: &Path) -> u64 {
     match entries(path) {
-        Ok(paths) => paths.iter().map(|path| bytes_below(path)).sum(),
+        Ok(paths) => paths.iter().map(|path| directory_bytes(path)).sum(),
         Err(_) => fs::metadata(path).map_or(0, |found| found.len()),
     }
 }

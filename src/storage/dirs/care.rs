@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::{DataDir, Holder, ballast, format_row};
+use super::{DataDir, DirBacking, ballast, format_row};
 use crate::backups::last_backup;
 use crate::engine::{DamageCounts, DiskFaults, EngineLayout, StorageFailure, Write};
 use crate::keys::LogNumber;
@@ -15,7 +15,7 @@ use ottla_base::ids::{Offset, WallMillis};
 
 /// The health operations of a directory. They are not methods of [`DataDir`], because that type is exported.
 #[derive(Clone, Copy)]
-pub struct DirCare<'a>(pub &'a DataDir);
+pub struct DirMaintenance<'a>(pub &'a DataDir);
 
 /// One value for the writes of a directory, and one for its reads.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
@@ -24,7 +24,7 @@ pub struct PerIo<T> {
     pub reads: T,
 }
 
-impl DirCare<'_> {
+impl DirMaintenance<'_> {
     /// The age of the oldest unfinished operation. A write that waits for free space has none.
     pub fn io_ages(self) -> PerIo<Duration> {
         let (writes, reads) = self.0.engine().io_ages();
@@ -71,7 +71,7 @@ impl DirCare<'_> {
 
     /// False if a small read returns an I/O error, which is counted. Blocking.
     pub fn can_read(self) -> bool {
-        matches!(self.0.holder, Holder::Memory(_)) || self.0.engine().can_read()
+        matches!(self.0.holder, DirBacking::Memory(_)) || self.0.engine().can_read()
     }
 
     /// True if the index is unavailable until it is rebuilt.
@@ -79,15 +79,15 @@ impl DirCare<'_> {
         self.0.engine().is_index_stopped()
     }
 
-    /// Touches an idle disk, so that [`DirCare::io_ages`] reveals a hang before a client does. Blocking.
+    /// Touches an idle disk, so that [`DirMaintenance::io_ages`] reveals a hang before a client does. Blocking.
     pub fn probe(self) {
         let engine = self.0.engine();
         let is_sound = match &self.0.holder {
-            Holder::Disk { lock } => {
+            DirBacking::Disk { lock } => {
                 let sync = || if engine.syncs_commits() { lock.sync_all() } else { Ok(()) };
                 engine.watch_write(|| lock.set_len(0).and_then(|()| sync())).is_ok()
             }
-            Holder::Memory(disk) => !DiskFaults(disk).is_hung(),
+            DirBacking::Memory(disk) => !DiskFaults(disk).is_hung(),
         };
         if !is_sound && !engine.is_full() {
             // A commit distinguishes a failed disk from a full one. If it is rejected, the directory has already
@@ -98,8 +98,8 @@ impl DirCare<'_> {
 
     /// Creates the ballast file when it is needed. Deletes it if the disk is full and either a deletion of records is
     /// pending or `is_metadata_blocked` is set. Blocking.
-    pub fn tend_ballast(self, is_metadata_blocked: bool) {
-        let (Holder::Disk { .. }, Some(space)) = (&self.0.holder, self.0.space()) else { return };
+    pub fn maintain_ballast(self, is_metadata_blocked: bool) {
+        let (DirBacking::Disk { .. }, Some(space)) = (&self.0.holder, self.0.space()) else { return };
         let engine = self.0.engine();
         let is_exhausted = engine.is_full() || space.usable_bytes < 1 << 20;
         if is_exhausted && (is_metadata_blocked || engine.has_pending_deletion()) {
@@ -115,7 +115,7 @@ impl DirCare<'_> {
     }
 
     /// Upgrades to storage format 4 once sealing needs it and the cluster allows it.
-    pub(super) fn raise_format(self) -> Result<(), StorageFailure> {
+    pub(super) fn upgrade_format(self) -> Result<(), StorageFailure> {
         let directory = self.0;
         let layout = EngineLayout(self.0.engine());
         let allowed = formats::STORAGE_4.marker_at(directory.finalized_level.load(Ordering::Relaxed));

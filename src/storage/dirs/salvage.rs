@@ -4,14 +4,14 @@
 //! batches are then restored from the data files. The state rows of logs exist nowhere else: a running broker has them
 //! in memory, but if they are found damaged at startup, all records of the directory are set aside and fetched again.
 //!
-//! Invariant: records that were set aside are deleted only after the verdict [`SetAsideVerdict::Replaced`].
+//! Invariant: records that were set aside are deleted only after the verdict [`QuarantineDecision::Replaced`].
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::{DataDir, DirCare, DirOptions, Holder, LockedDir, format_row};
+use super::{DataDir, DirBacking, DirMaintenance, DirOptions, LockedDir, format_row};
 use crate::durable::create_durably;
 use crate::engine::{Engine, StorageFailure, Write, is_damage};
 use crate::index_loss::{IndexLoss, KeyGap};
@@ -26,12 +26,12 @@ const OLD_INDEX: &str = "records/rows.old";
 const FAILED: &str = "records/rows.failed";
 /// Holds one numbered subdirectory for each time that records were set aside. The verdict is added to its name as an
 /// extension.
-const SET_ASIDE: &str = "damaged-records";
+const QUARANTINE: &str = "damaged-records";
 const REPLACED: &str = "replaced";
 
 /// The decision about records that were set aside.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum SetAsideVerdict {
+pub enum QuarantineDecision {
     /// Every replica that had a log there has been fetched from another broker, or deleted.
     Replaced,
     /// They may be the only copy. Only an operator deletes them.
@@ -168,12 +168,12 @@ fn prepare_index(
 
 /// Moves the `records` directory aside, and returns its new path.
 fn set_aside(path: &Path) -> io::Result<String> {
-    create_durably(&path.join(SET_ASIDE))?;
+    create_durably(&path.join(QUARANTINE))?;
     let number = |folder: &PathBuf| folder.file_stem()?.to_str()?.parse::<u32>().ok();
-    let next = set_aside_folders(path).iter().filter_map(number).max().map_or(0, |last| u64::from(last) + 1);
-    let to = path.join(SET_ASIDE).join(next.to_string());
+    let next = quarantine_dirs(path).iter().filter_map(number).max().map_or(0, |last| u64::from(last) + 1);
+    let to = path.join(QUARANTINE).join(next.to_string());
     fs::rename(path.join("records"), &to)?;
-    File::open(path.join(SET_ASIDE))?.sync_all()?;
+    File::open(path.join(QUARANTINE))?.sync_all()?;
     if IndexLoss::read(path).is_ok_and(|loss| loss.is_some()) {
         IndexLoss::remove(path)?;
     }
@@ -181,8 +181,8 @@ fn set_aside(path: &Path) -> io::Result<String> {
     Ok(to.display().to_string())
 }
 
-fn set_aside_folders(path: &Path) -> Vec<PathBuf> {
-    fs::read_dir(path.join(SET_ASIDE)).into_iter().flatten().flatten().map(|entry| entry.path()).collect()
+fn quarantine_dirs(path: &Path) -> Vec<PathBuf> {
+    fs::read_dir(path.join(QUARANTINE)).into_iter().flatten().flatten().map(|entry| entry.path()).collect()
 }
 
 fn remove(folder: &Path) -> io::Result<()> {
@@ -190,7 +190,7 @@ fn remove(folder: &Path) -> io::Result<()> {
         .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
-impl DirCare<'_> {
+impl DirMaintenance<'_> {
     /// Prepares a new index for the next startup. The engine must be closed, and `logs` must not have changed since.
     /// Blocking.
     pub fn rebuild_index(self, logs: &[PartitionLog]) -> Result<(), String> {
@@ -210,34 +210,34 @@ impl DirCare<'_> {
 
     /// True if the last rebuild failed. Clears the failure marker. Blocking.
     pub fn take_failed_rebuild(self) -> bool {
-        matches!(self.0.holder, Holder::Disk { .. }) && fs::remove_dir(self.0.path.join(FAILED)).is_ok()
+        matches!(self.0.holder, DirBacking::Disk { .. }) && fs::remove_dir(self.0.path.join(FAILED)).is_ok()
     }
 
     /// True if the disk has enough free space for a second copy of the index. Blocking.
-    pub fn has_room_for_rebuild(self) -> bool {
+    pub fn has_space_for_rebuild(self) -> bool {
         let files = fs::read_dir(self.0.path.join(INDEX)).into_iter().flatten().flatten();
         let bytes: u64 = files.filter_map(|file| file.metadata().ok()).map(|file| file.len()).sum();
         self.0.space().is_none_or(|space| space.usable_bytes > 2 * bytes + (4 << 20))
     }
 
     /// True if records of this directory were set aside, and still exist. Blocking.
-    pub fn has_set_aside(self) -> bool {
-        matches!(self.0.holder, Holder::Disk { .. }) && self.0.path.join(SET_ASIDE).exists()
+    pub fn has_quarantined(self) -> bool {
+        matches!(self.0.holder, DirBacking::Disk { .. }) && self.0.path.join(QUARANTINE).exists()
     }
 
     /// True if some set-aside records have no verdict yet, so a replica without a log may have had one among them.
     /// Blocking.
-    pub fn awaits_verdict(self) -> bool {
-        self.has_set_aside() && set_aside_folders(&self.0.path).iter().any(|folder| folder.extension().is_none())
+    pub fn awaits_decision(self) -> bool {
+        self.has_quarantined() && quarantine_dirs(&self.0.path).iter().any(|folder| folder.extension().is_none())
     }
 
     /// Records the verdict for all set-aside records that do not have one yet. Blocking.
-    pub fn judge_set_aside(self, verdict: SetAsideVerdict) -> io::Result<()> {
-        for folder in set_aside_folders(&self.0.path).into_iter().filter(|folder| folder.extension().is_none()) {
-            let to = folder.with_extension(if verdict == SetAsideVerdict::Replaced { REPLACED } else { "kept" });
+    pub fn resolve_quarantine(self, verdict: QuarantineDecision) -> io::Result<()> {
+        for folder in quarantine_dirs(&self.0.path).into_iter().filter(|folder| folder.extension().is_none()) {
+            let to = folder.with_extension(if verdict == QuarantineDecision::Replaced { REPLACED } else { "kept" });
             fs::rename(folder, &to)?;
-            File::open(self.0.path.join(SET_ASIDE))?.sync_all()?;
-            if verdict == SetAsideVerdict::Kept {
+            File::open(self.0.path.join(QUARANTINE))?.sync_all()?;
+            if verdict == QuarantineDecision::Kept {
                 tracing::warn!(
                     path = %to.display(),
                     "keeping damaged records because they may be the only copy; delete them manually when no longer \
@@ -250,7 +250,7 @@ impl DirCare<'_> {
 
     /// Deletes the set-aside records that have been replaced. Blocking.
     pub fn delete_replaced(self) -> io::Result<()> {
-        let folders = set_aside_folders(&self.0.path);
+        let folders = quarantine_dirs(&self.0.path);
         let (replaced, left): (Vec<_>, Vec<_>) =
             folders.into_iter().partition(|folder| folder.extension().is_some_and(|it| it == REPLACED));
         for folder in replaced {
@@ -258,6 +258,6 @@ impl DirCare<'_> {
             tracing::info!(path = %folder.display(), "deleted damaged data files because their partitions have been \
                 re-replicated");
         }
-        if left.is_empty() { remove(&self.0.path.join(SET_ASIDE)) } else { Ok(()) }
+        if left.is_empty() { remove(&self.0.path.join(QUARANTINE)) } else { Ok(()) }
     }
 }

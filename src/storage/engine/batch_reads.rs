@@ -15,15 +15,15 @@ use super::blocks::SealedBlock;
 use super::plan::{self, BatchSource, PlanLimits, ReadPlan};
 use super::reads::{self, GAP_MAX, is_near};
 use super::store::Store;
-use super::value_format::{SEALED, ValuePlace};
-use super::write::{StorageFailure, io_failed};
+use super::value_format::{SEALED, ValueLocation};
+use super::write::{StorageFailure, io_failure};
 use ottla_base::ids::WallMillis;
 
 /// The bytes of batches that a scan reads in its first step, and the maximum that any read takes in one step.
 const STEP_BYTES_MIN: u64 = 64 << 10;
 const STEP_BYTES_MAX: u64 = 4 << 20;
 /// The bytes of blocks past the end of a fetch that are looked up for read-ahead.
-pub(super) const AHEAD_BYTES: u64 = 2 << 20;
+pub(super) const READ_AHEAD_BYTES: u64 = 2 << 20;
 /// The maximum number of separate reads in one step. A fetch ends after a step that reaches this limit, or after
 /// `FETCH_TIME_MAX`.
 const STEP_READS_MAX: usize = 128;
@@ -76,12 +76,12 @@ struct BatchRead<'a, 'b> {
     held: Option<(BatchId, Bytes)>,
     /// The number of bytes visited, and the location of the first batch.
     bytes: u64,
-    begin: Option<ValuePlace>,
+    begin: Option<ValueLocation>,
 }
 
 impl BatchRead<'_, '_> {
     /// Performs the read and returns the location of the first batch.
-    fn run(mut self) -> Result<Option<ValuePlace>, StorageFailure> {
+    fn run(mut self) -> Result<Option<ValueLocation>, StorageFailure> {
         let mut is_first = true;
         let mut missing = None;
         let env = self.store.files.env();
@@ -118,7 +118,7 @@ impl BatchRead<'_, '_> {
                     self.ids.start = located.ids().start;
                     break;
                 };
-                if !self.show(located, bytes) {
+                if !self.visit_batches(located, bytes) {
                     return Ok(self.begin);
                 }
             }
@@ -137,8 +137,8 @@ impl BatchRead<'_, '_> {
         let _pending = self.store.files.reading().begin();
         let view = self.store.view_for_readers()?;
         // A lookup of a single batch is not a sequential consumer, so it needs no read-ahead.
-        let ahead = if self.fetch.is_some_and(|fetch| fetch.bytes >= STEP_BYTES_MIN) { AHEAD_BYTES } else { 0 };
-        let limits = PlanLimits { ahead_bytes: ahead, since: self.since, ..PlanLimits::of(step) };
+        let ahead = if self.fetch.is_some_and(|fetch| fetch.bytes >= STEP_BYTES_MIN) { READ_AHEAD_BYTES } else { 0 };
+        let limits = PlanLimits { read_ahead_bytes: ahead, since: self.since, ..PlanLimits::of(step) };
         match self.fetch.filter(|_| is_first) {
             Some(FetchLimits { at, .. }) => plan::plan_from_floor(&*view, self.ids.clone(), at, limits),
             None => plan::plan(&*view, self.ids.clone(), limits),
@@ -150,7 +150,7 @@ impl BatchRead<'_, '_> {
     fn count_to_read(&self, located: &[BatchSource], step: u64) -> (usize, usize) {
         let mut bytes = 0;
         let mut reads = 0;
-        let mut last = None::<ValuePlace>;
+        let mut last = None::<ValueLocation>;
         for (index, next) in located.iter().enumerate() {
             let is_apart = |place| !last.is_some_and(|last| is_near(&last, &place, GAP_MAX));
             let needed = usize::from(next.place().is_some_and(is_apart));
@@ -179,19 +179,19 @@ impl BatchRead<'_, '_> {
         places.extend(later.iter().take_while(|next| is_sorted(next)).filter_map(BatchSource::place));
         let files = &self.store.files;
         let read = reads::prefetch(files, &places, count).and_then(|()| reads::read(files, &places[..count]));
-        read.map_err(io_failed("read a batch"))
+        read.map_err(io_failure("read a batch"))
     }
 
     /// Visits the batches in the `bytes` that were read. Returns whether to continue.
-    fn show(&mut self, located: &BatchSource, bytes: Bytes) -> bool {
+    fn visit_batches(&mut self, located: &BatchSource, bytes: Bytes) -> bool {
         self.begin = self.begin.or(located.place());
         match located {
             BatchSource::Batch(id, _) => self.offer(*id, bytes),
-            BatchSource::Block(block) => self.show_block(block, &bytes),
+            BatchSource::Block(block) => self.visit_block(block, &bytes),
         }
     }
 
-    fn show_block(&mut self, block: &SealedBlock, bytes: &Bytes) -> bool {
+    fn visit_block(&mut self, block: &SealedBlock, bytes: &Bytes) -> bool {
         let Some(batches) = block.batches(bytes) else { return self.offer(block.ids.start, Bytes::new()) };
         // A small response must not keep a whole block in memory.
         let is_copied = batches.len() > 1 && self.fetch.is_some_and(|fetch| fetch.bytes < bytes.len() as u64 / 2);

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::{Buf, BufMut, Bytes};
 
-use super::value_format::ValuePlace;
+use super::value_format::ValueLocation;
 use crate::keys::{Key, LogNumber};
 use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
 use ottla_records::BatchHeader;
@@ -82,7 +82,7 @@ impl BatchFrame {
 pub(super) enum BatchRow {
     Inline(Bytes),
     /// The batch's location in the value log.
-    At(ValuePlace, Option<BatchFrame>),
+    At(ValueLocation, Option<BatchFrame>),
 }
 
 impl BatchRow {
@@ -94,11 +94,11 @@ impl BatchRow {
     pub(super) fn of(row: &[u8]) -> Option<BatchRow> {
         match row.split_first()? {
             (&INLINE, batch) => Some(BatchRow::Inline(Bytes::copy_from_slice(batch))),
-            (&PLACED, place) => Some(BatchRow::At(ValuePlace::read(place)?, None)),
+            (&PLACED, place) => Some(BatchRow::At(ValueLocation::read(place)?, None)),
             (&FRAMED, rest) => {
                 let (place, mut rest) = rest.split_at_checked(rest.len().checked_sub(12)?)?;
                 let frame = BatchFrame { max_timestamp: rest.get_i64(), leader_epoch: rest.get_i32() };
-                Some(BatchRow::At(ValuePlace::read(place)?, Some(frame)))
+                Some(BatchRow::At(ValueLocation::read(place)?, Some(frame)))
             }
             _ => None,
         }
@@ -134,7 +134,7 @@ impl BatchRow {
         if let BatchRow::At(_, frame) = self { *frame } else { None }
     }
 
-    pub(super) fn place(&self) -> Option<ValuePlace> {
+    pub(super) fn place(&self) -> Option<ValueLocation> {
         match self {
             BatchRow::Inline(_) => None,
             BatchRow::At(place, _) => Some(*place),

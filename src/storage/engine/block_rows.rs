@@ -11,9 +11,9 @@ use bytes::{Buf, BufMut, Bytes};
 
 use super::batch_rows::{BatchId, end_of_log, id_in, id_of, keys_after, log_of_id, tagged_key};
 use super::blocks::{BLOCK_ROW, SealedBlock};
-use super::range_tombstones::outside;
+use super::range_tombstones::uncovered_ranges;
 use super::rows::{RowView, visit_decoded};
-use super::value_format::ValuePlace;
+use super::value_format::ValueLocation;
 use super::write::{Op, StorageFailure};
 use crate::keys::{Family, Key};
 use ottla_base::varint::{put_varint, take_varint};
@@ -30,7 +30,7 @@ pub(super) struct BlockRow(Vec<SealedBlock>);
 
 /// The previous block's values, relative to which the next block of a packed row is delta-encoded.
 #[derive(Default)]
-struct Previous {
+struct BlockDeltaBase {
     end: u64,
     place_end: u64,
     max_timestamp: i64,
@@ -75,7 +75,7 @@ impl BlockRow {
     pub(super) fn around(&self, tombstone: &Range<BatchId>) -> [Option<BlockRow>; 2] {
         let mut sides = [Vec::new(), Vec::new()];
         for block in &self.0 {
-            for ids in outside(block.ids.clone(), std::slice::from_ref(tombstone)) {
+            for ids in uncovered_ranges(block.ids.clone(), std::slice::from_ref(tombstone)) {
                 sides[usize::from(ids.start >= tombstone.end)].push(SealedBlock { ids, ..block.clone() });
             }
         }
@@ -87,7 +87,7 @@ impl BlockRow {
             return block.put();
         }
         let mut row = vec![PACKED];
-        let mut previous = Previous::default();
+        let mut previous = BlockDeltaBase::default();
         row.put_u32(self.file());
         self.0.iter().for_each(|block| previous.encode(block, &mut row));
         Op::Put(Family::Blocks, self.key(), Bytes::from(row))
@@ -101,7 +101,7 @@ impl BlockRow {
         let end = id_of(key.get(1..).filter(|id| id.len() == 12)?);
         let file = rest.try_get_u32().ok()?;
         let mut blocks = Vec::with_capacity(rest.len() / 12);
-        let mut previous = Previous::default();
+        let mut previous = BlockDeltaBase::default();
         while !rest.is_empty() {
             blocks.push(previous.decode(log_of_id(end), file, &mut rest)?);
         }
@@ -109,7 +109,7 @@ impl BlockRow {
     }
 }
 
-impl Previous {
+impl BlockDeltaBase {
     fn encode(&mut self, block: &SealedBlock, row: &mut Vec<u8>) {
         let [start, end, first, last] = [block.ids.start, block.ids.end, block.first, block.last].map(|id| id as u64);
         let has_several = first != last;
@@ -121,7 +121,7 @@ impl Previous {
         put_varint(row, zigzag(block.place.at.wrapping_sub(self.place_end) as i64));
         put_varint(row, zigzag(block.max_timestamp.wrapping_sub(self.max_timestamp)));
         row.put_u32(block.frames);
-        *self = Previous { end, place_end: block.place.end(), max_timestamp: block.max_timestamp };
+        *self = BlockDeltaBase { end, place_end: block.place.end(), max_timestamp: block.max_timestamp };
     }
 
     fn decode(&mut self, log: u32, file: u32, rest: &mut &[u8]) -> Option<SealedBlock> {
@@ -137,9 +137,9 @@ impl Previous {
         let at = self.place_end.wrapping_add(unzigzag(varint(rest)?) as u64);
         let length = u32::try_from(flagged_length >> 1).ok()?;
         let max_timestamp = self.max_timestamp.wrapping_add(unzigzag(varint(rest)?));
-        *self = Previous { end, place_end: at.checked_add(length.into())?, max_timestamp };
+        *self = BlockDeltaBase { end, place_end: at.checked_add(length.into())?, max_timestamp };
         let [start, end, first, last] = [start, end, first, last].map(|offset| id_in(log, offset));
-        let place = ValuePlace { file, at, length };
+        let place = ValueLocation { file, at, length };
         let frames = rest.try_get_u32().ok()?;
         Some(SealedBlock { ids: start..end, first, last, place, frames, max_timestamp })
     }
@@ -211,7 +211,7 @@ mod tests {
             let frame = BatchFrame { max_timestamp: 1_000_000 + 5 * index as i64, leader_epoch: 7 };
             SealedBlock::of(
                 id_in(3, 16 * index),
-                ValuePlace { file: 9, at: 45 + 200_000 * index, length: 16_000 },
+                ValueLocation { file: 9, at: 45 + 200_000 * index, length: 16_000 },
                 frame,
             )
         };

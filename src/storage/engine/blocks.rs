@@ -13,14 +13,14 @@ use std::ops::Range;
 use bytes::{Buf, BufMut, Bytes};
 
 use super::batch_rows::{BatchFrame, BatchId, id_in, id_of, log_of_id, tagged_key};
-use super::value_format::ValuePlace;
+use super::value_format::ValueLocation;
 use super::write::Op;
 use crate::keys::{Family, Key};
 use ottla_base::ids::WallMillis;
 
 pub(super) const BLOCK_ROW: u8 = 1;
 const VERSION: u8 = 1;
-const ROW_BYTES: usize = 1 + 3 * 8 + ValuePlace::BYTES + 4 + 8;
+const ROW_BYTES: usize = 1 + 3 * 8 + ValueLocation::BYTES + 4 + 8;
 /// A batch begins with its base offset, its length (counted from the end of the length field), and its leader epoch.
 const FRAME_BYTES: usize = 16;
 const LENGTH_END: usize = 12;
@@ -37,7 +37,7 @@ pub(super) struct SealedBlock {
     /// The first and the last batch that are physically stored in the block.
     pub first: BatchId,
     pub last: BatchId,
-    pub place: ValuePlace,
+    pub place: ValueLocation,
     /// The CRC-32C of the first 16 bytes of every batch.
     pub frames: u32,
     pub max_timestamp: WallMillis,
@@ -45,8 +45,8 @@ pub(super) struct SealedBlock {
 
 impl SealedBlock {
     /// A block of one batch.
-    pub(super) fn of(id: BatchId, place: ValuePlace, known_frame: BatchFrame) -> SealedBlock {
-        let empty = ValuePlace { length: 0, ..place };
+    pub(super) fn of(id: BatchId, place: ValueLocation, known_frame: BatchFrame) -> SealedBlock {
+        let empty = ValueLocation { length: 0, ..place };
         let mut block = SealedBlock { ids: id..id, first: id, last: id, place: empty, frames: 0, max_timestamp: -1 };
         block.push(id, place.length, known_frame);
         block
@@ -119,8 +119,8 @@ impl SealedBlock {
         let mut rest = row.strip_prefix(&[VERSION]).filter(|_| row.len() == ROW_BYTES && key.len() == 13)?;
         let end = id_of(&key[1..]);
         let [start, first, last] = [(); 3].map(|()| id_in(log_of_id(end), rest.get_u64()));
-        let (place, mut rest) = rest.split_at(ValuePlace::BYTES);
-        let place = ValuePlace::read(place)?;
+        let (place, mut rest) = rest.split_at(ValueLocation::BYTES);
+        let place = ValueLocation::read(place)?;
         let frames = rest.get_u32();
         let max_timestamp = rest.get_i64();
         let is_sound = first <= start && start < end && end <= last + 1;
@@ -138,7 +138,7 @@ mod tests {
 
     fn example() -> SealedBlock {
         let known_frame = |max_timestamp| BatchFrame { max_timestamp, leader_epoch: 0x0707_0707 };
-        let mut block = SealedBlock::of(id_in(3, 5), ValuePlace { file: 9, at: 16, length: 20 }, known_frame(1000));
+        let mut block = SealedBlock::of(id_in(3, 5), ValueLocation { file: 9, at: 16, length: 20 }, known_frame(1000));
         block.push(id_in(3, 8), 30, known_frame(900));
         block
     }

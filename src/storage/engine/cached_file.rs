@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use super::disk::DiskFile;
 use super::io_budget::IoClass;
 use super::options::VALUE_FILE_BYTES_MAX;
-use super::value_format::ValuePlace;
+use super::value_format::ValueLocation;
 use super::watched_file::WatchedFile;
 use ottla_base::deferred_records::FileTransfer;
 use ottla_base::system::{self, CachedPages};
@@ -50,20 +50,20 @@ impl CachedFile {
         let is_cached = pages.contain(range.clone());
         if !is_cached {
             // The first and the last page may also belong to neighbouring blocks.
-            self.distrust(CachedPages::whole_pages(range));
+            self.invalidate_range(CachedPages::whole_pages(range));
         }
         is_cached
     }
 
     /// Checks the middle page of a block to detect whether it was evicted. Its first and last page may be shared with
     /// neighbouring blocks.
-    pub(super) fn has_middle_of(&self, place: ValuePlace) -> bool {
+    pub(super) fn is_middle_cached(&self, place: ValueLocation) -> bool {
         let middle = place.at.midpoint(place.end());
         self.is_cached(middle..middle + 1)
     }
 
     /// Forces the blocks in `range` to be verified again before they are sent.
-    pub(super) fn distrust(&self, range: Range<u64>) {
+    pub(super) fn invalidate_range(&self, range: Range<u64>) {
         self.misses.fetch_add(1, Ordering::Relaxed);
         self.watched.watch.verifications.lock().forget(self.watched.number, range);
     }
@@ -78,7 +78,7 @@ impl CachedFile {
             if !self.is_cached(part.clone()) {
                 watch.scheduler.wait_for_turn(IoClass::of_thread(), (part.end - at) as usize);
                 if is_sequential {
-                    self.distrust(at..u64::MAX);
+                    self.invalidate_range(at..u64::MAX);
                 } else {
                     let _pending = watch.pending.begin();
                     system::prefetch(file, part);

@@ -15,8 +15,8 @@ const SATURATED_MIN: Duration = Duration::from_secs(10);
 const DOUBLINGS_MAX: u32 = 5;
 /// The target length of one log's run in a sorting window, and the minimum length for which sorting from memory is
 /// chosen. Both are divisors of the file size, giving 256 and 224 KiB by default.
-const WANTED_RUN_SHARE: u64 = 512;
-const SHORTEST_RUN_SHARE: u64 = 585;
+const TARGET_RUN_DIVISOR: u64 = 512;
+const MIN_RUN_DIVISOR: u64 = 585;
 
 /// The capacity estimate for one disk.
 pub(super) struct SortCapacity {
@@ -44,14 +44,14 @@ impl SortCapacity {
         has_failed || load.backlog_share > 0.5
     }
 
-    pub(super) fn note_completed(&mut self, bytes: u64, taken: Duration) {
+    pub(super) fn record_completed(&mut self, bytes: u64, taken: Duration) {
         if bytes >= self.file_bytes / 8 {
             self.speed = Some(bytes as f64 / taken.as_secs_f64().max(0.001));
             self.failures = self.failures.saturating_sub(1);
         }
     }
 
-    pub(super) fn note_behind(&mut self, now: Instant, load: DiskLoad) {
+    pub(super) fn record_lagging(&mut self, now: Instant, load: DiskLoad) {
         self.saturated = Some((now + SATURATED_MIN * (1 << self.failures), load.write_rate));
         self.speed = None;
         self.failures = DOUBLINGS_MAX.min(self.failures + 1);
@@ -60,14 +60,14 @@ impl SortCapacity {
     /// False if there is too little memory for the number of busy logs. Their batches are then read back from disk, in
     /// larger windows.
     pub(super) fn sorts_from_memory(&self) -> bool {
-        self.window_max() >= (self.busy_logs * self.file_bytes / SHORTEST_RUN_SHARE).max(self.file_bytes / 8)
+        self.window_max() >= (self.busy_logs * self.file_bytes / MIN_RUN_DIVISOR).max(self.file_bytes / 8)
     }
 
     /// The window stays small until the measured disk speed shows that the data that arrives while a window is being
     /// sorted also fits in memory.
     pub(super) fn hold_limits(&self, write_rate: f64) -> HoldLimits {
         let spare_bytes = self.memory_bytes - self.window_max();
-        let wanted = (self.busy_logs * self.file_bytes / WANTED_RUN_SHARE).max(self.file_bytes / 2);
+        let wanted = (self.busy_logs * self.file_bytes / TARGET_RUN_DIVISOR).max(self.file_bytes / 2);
         let possible = self.speed.map_or(0.0, |speed| spare_bytes as f64 * 0.75 * speed / write_rate.max(1.0));
         let window_bytes = wanted.min(possible as u64).max(self.file_bytes / 4).min(self.window_max());
         HoldLimits { window_bytes, bytes_max: window_bytes + spare_bytes }
@@ -104,7 +104,7 @@ mod tests {
             (limits.window_bytes / MIB, limits.bytes_max / MIB)
         };
         assert_eq!(limits(&capacity, 20.0), (32, 96));
-        capacity.note_completed(32 * MIB, Duration::from_millis(500));
+        capacity.record_completed(32 * MIB, Duration::from_millis(500));
         assert_eq!([20.0, 110.0].map(|mb| limits(&capacity, mb)), [(64, 128), (32, 96)]);
         capacity.busy_logs = 500;
         assert_eq!((limits(&capacity, 20.0), capacity.sorts_from_memory()), ((125, 189), true));
@@ -117,7 +117,7 @@ mod tests {
         let mut capacity = SortCapacity::new(128 * MIB, 1 << 40);
         let now = Env::real().now();
         let mut lasts = || {
-            capacity.note_behind(now, writing(100.0));
+            capacity.record_lagging(now, writing(100.0));
             assert!(!capacity.is_saturated(now, writing(49.0)));
             (0..).take_while(|s| capacity.is_saturated(now + Duration::from_secs(*s), writing(90.0))).count()
         };

@@ -15,7 +15,7 @@ use super::direct;
 use super::frozen::DamagedRows;
 use super::inspection::{Inspector, StoredBatch};
 use super::plan::{BatchSource, locate_all};
-use super::scrubbing::ScrubPace;
+use super::scrubbing::ScrubThrottle;
 use super::watched_file::is_disk_error;
 use super::write::{Op, StorageFailure, Write};
 use super::{blocks, range_tombstones, reindexing, salvaging};
@@ -114,7 +114,7 @@ impl Engine {
     /// Reads the beginning of the newest value file from the disk. False if that returns an I/O error. Blocking.
     pub(crate) fn can_read(&self) -> bool {
         let store = &self.0.store;
-        let read = store.files.open_directly(store.values.end().file).and_then(|it| direct::read_exact(&*it, 0, 1));
+        let read = store.files.open_direct(store.values.end().file).and_then(|it| direct::read_exact(&*it, 0, 1));
         let has_failed = read.is_err_and(|error| is_disk_error(&error));
         if has_failed {
             store.files.damage().count_io_error();
@@ -159,8 +159,8 @@ impl Engine {
     }
 
     /// Forces every block to be verified again before it is sent.
-    pub(crate) fn forget_verifications(&self) {
-        self.0.store.files.forget_verifications();
+    pub(crate) fn clear_verifications(&self) {
+        self.0.store.files.clear_verifications();
     }
 
     /// Runs one step of the scrubber. Returns the number of bytes read, and whether a pass is complete. Blocking.
@@ -171,9 +171,9 @@ impl Engine {
         }
         let write_queue = self.0.write_queue.clone();
         let store = self.0.store.clone();
-        let progress = (0, store.used_by_clients()).into();
+        let progress = (0, store.client_activity()).into();
         let bytes_per_second = self.0.has_threads.then_some(bytes_per_second);
-        let pace = Arc::new(ScrubPace { write_queue, store, bytes_per_second, progress });
+        let pace = Arc::new(ScrubThrottle { write_queue, store, bytes_per_second, progress });
         let is_complete = scrubber.step(&pace)?;
         Ok((pace.progress.lock().0, is_complete))
     }

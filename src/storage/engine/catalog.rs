@@ -57,7 +57,7 @@ impl FileRow {
         self.stored.saturating_sub(self.live)
     }
 
-    pub(super) fn note_deletion(&mut self, now_ms: WallMillis) {
+    pub(super) fn record_deletion(&mut self, now_ms: WallMillis) {
         self.changed_ms = now_ms;
         if self.dead_since_ms < 0 {
             self.dead_since_ms = now_ms.max(0);

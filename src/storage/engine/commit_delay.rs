@@ -12,10 +12,10 @@ use std::time::Duration;
 /// The longest delay: even a slow disk gains nothing from a longer one.
 const PAUSE_MAX: Duration = Duration::from_millis(1);
 /// This many queued bytes are committed immediately, because writing them takes longer than the fsync.
-const ENOUGH_BYTES: usize = 128 << 10;
+const IMMEDIATE_BYTES: usize = 128 << 10;
 /// This many queued writes are committed immediately: the fsync cost per write is small, and a delay would hold up all
 /// of them.
-const ENOUGH_WRITES: usize = 24;
+const IMMEDIATE_WRITES: usize = 24;
 /// Maximum number of commits that skip the delay after delays that gained nothing.
 const SKIPPED_MAX: u32 = 64;
 
@@ -35,8 +35,8 @@ pub(super) struct CommitDelay {
 impl CommitDelay {
     /// How many writes to wait for, and for how long, if `queued` writes of `bytes` bytes are ready to commit.
     pub(super) fn choose(&mut self, queued: usize, bytes: usize) -> Option<(usize, Duration)> {
-        let enough = self.under_way.min(ENOUGH_WRITES);
-        if queued >= enough || bytes >= ENOUGH_BYTES {
+        let enough = self.under_way.min(IMMEDIATE_WRITES);
+        if queued >= enough || bytes >= IMMEDIATE_BYTES {
             return None;
         }
         if self.skipped > 0 {
@@ -80,10 +80,10 @@ mod tests {
         let (writes, pause) = delay.choose(3, 100).unwrap();
         assert!(writes == 5 && pause < COMMIT);
         assert_eq!(delay.choose(5, 100), None, "all are there");
-        assert_eq!(delay.choose(3, ENOUGH_BYTES), None, "a sync is worth it");
+        assert_eq!(delay.choose(3, IMMEDIATE_BYTES), None, "a sync is worth it");
         delay.committed(40, 24, COMMIT);
-        assert_eq!(delay.choose(ENOUGH_WRITES, 100), None, "so many share it");
-        assert_eq!(delay.choose(1, 100).unwrap().0, ENOUGH_WRITES);
+        assert_eq!(delay.choose(IMMEDIATE_WRITES, 100), None, "so many share it");
+        assert_eq!(delay.choose(1, 100).unwrap().0, IMMEDIATE_WRITES);
         delay.committed(1, 0, COMMIT);
         assert_eq!(delay.choose(1, 100), None, "one at a time");
         (0..1000).for_each(|_| delay.committed(5, 0, Duration::from_secs(1)));

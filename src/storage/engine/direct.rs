@@ -22,10 +22,10 @@ pub(super) fn block_start(at: u64) -> u64 {
 
 /// The size of large buffers: one huge page on systems with 4 KiB pages. On systems with larger huge pages, these
 /// buffers use regular pages.
-pub(super) const LARGE_PAGE: usize = 2 << 20;
+pub(super) const HUGE_PAGE_BYTES: usize = 2 << 20;
 
 /// A buffer whose address is a multiple of [`BLOCK`].
-pub(super) struct Aligned {
+pub(super) struct AlignedBuffer {
     bytes: Memory,
     start: usize,
     length: usize,
@@ -38,22 +38,22 @@ enum Memory {
     Large(MmapMut),
 }
 
-impl Aligned {
+impl AlignedBuffer {
     /// Allocates a zeroed buffer of `length` bytes.
-    pub(super) fn zeroed(length: usize) -> Aligned {
+    pub(super) fn zeroed(length: usize) -> AlignedBuffer {
         let bytes = vec![0; length + BLOCK];
         // The vector never grows, so its address is stable.
         let start = bytes.as_ptr().align_offset(BLOCK);
-        Aligned { bytes: Memory::Small(bytes), start, length }
+        AlignedBuffer { bytes: Memory::Small(bytes), start, length }
     }
 
-    /// A zeroed buffer for repeated use; `length` is a multiple of [`LARGE_PAGE`]. Touching one byte makes a whole huge
-    /// page resident.
-    pub(super) fn large(length: usize) -> Aligned {
-        let Ok(bytes) = MmapMut::map_anon(length + LARGE_PAGE) else { return Aligned::zeroed(length) };
+    /// A zeroed buffer for repeated use; `length` is a multiple of [`HUGE_PAGE_BYTES`]. Touching one byte makes a whole
+    /// huge page resident.
+    pub(super) fn large(length: usize) -> AlignedBuffer {
+        let Ok(bytes) = MmapMut::map_anon(length + HUGE_PAGE_BYTES) else { return AlignedBuffer::zeroed(length) };
         system::advise_huge_pages(&bytes);
-        let start = bytes.as_ptr().align_offset(LARGE_PAGE);
-        Aligned { bytes: Memory::Large(bytes), start, length }
+        let start = bytes.as_ptr().align_offset(HUGE_PAGE_BYTES);
+        AlignedBuffer { bytes: Memory::Large(bytes), start, length }
     }
 
     pub(super) fn as_mut_slice(&mut self) -> &mut [u8] {
@@ -65,7 +65,7 @@ impl Aligned {
     }
 }
 
-impl AsRef<[u8]> for Aligned {
+impl AsRef<[u8]> for AlignedBuffer {
     fn as_ref(&self) -> &[u8] {
         let range = self.start..self.start + self.length;
         match &self.bytes {
@@ -80,7 +80,7 @@ const APPENDER_BYTES: usize = 16 << 10;
 
 /// Appends bytes to a file in whole blocks, through a reusable buffer.
 pub(super) struct Appender {
-    buffer: Aligned,
+    buffer: AlignedBuffer,
     /// The file position of `buffer`.
     at: u64,
     filled: usize,
@@ -95,7 +95,7 @@ impl Default for Appender {
 impl Appender {
     /// Creates an appender that writes `bytes` bytes at a time. Only a buffer of the default size can grow.
     pub(super) fn new(bytes: usize) -> Appender {
-        Appender { buffer: Aligned::zeroed(bytes), at: 0, filled: 0 }
+        Appender { buffer: AlignedBuffer::zeroed(bytes), at: 0, filled: 0 }
     }
 
     /// Seeks to byte `at` of a file. `head` holds the bytes between the start of the containing block and `at`.
@@ -114,7 +114,7 @@ impl Appender {
         if self.filled + bytes.len() >= self.buffer.length && self.buffer.length == APPENDER_BYTES {
             // A huge page is a single transfer to the disk, whereas each small page is a separate segment, which is 50%
             // slower.
-            let small = std::mem::replace(&mut self.buffer, Aligned::large(LARGE_PAGE));
+            let small = std::mem::replace(&mut self.buffer, AlignedBuffer::large(HUGE_PAGE_BYTES));
             self.buffer.as_mut_slice()[..self.filled].copy_from_slice(&small.as_ref()[..self.filled]);
         }
         while !bytes.is_empty() {
@@ -149,7 +149,7 @@ impl Appender {
 pub(super) fn read_exact(file: &dyn DiskFile, at: u64, length: usize) -> io::Result<Bytes> {
     let before = (at - block_start(at)) as usize;
     let end = before + length;
-    let mut buffer = Aligned::zeroed(end.next_multiple_of(BLOCK));
+    let mut buffer = AlignedBuffer::zeroed(end.next_multiple_of(BLOCK));
     if file.read(buffer.as_mut_slice(), block_start(at))? < end {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
@@ -158,21 +158,21 @@ pub(super) fn read_exact(file: &dyn DiskFile, at: u64, length: usize) -> io::Res
 
 /// A pool of large pages. A buffer returns to it when its last reader is done, so resident memory is reused.
 #[derive(Default)]
-pub(super) struct Pool(Mutex<Vec<Aligned>>);
+pub(super) struct BufferPool(Mutex<Vec<AlignedBuffer>>);
 
 /// A buffer that returns to its pool when it is dropped.
-pub(super) struct Pooled {
-    buffer: Option<Aligned>,
-    pool: Arc<Pool>,
+pub(super) struct PooledBuffer {
+    buffer: Option<AlignedBuffer>,
+    pool: Arc<BufferPool>,
 }
 
-impl Pool {
+impl BufferPool {
     /// Takes a buffer, which may still hold old contents; `None` if `count_max` buffers are in use.
-    pub(super) fn try_take(self: &Arc<Pool>, count_max: usize) -> Option<Pooled> {
+    pub(super) fn try_take(self: &Arc<BufferPool>, count_max: usize) -> Option<PooledBuffer> {
         // Each buffer in use holds one reference to the pool, as does the pool's single owner.
         let pool = self.clone();
-        let take = || self.0.lock().pop().unwrap_or_else(|| Aligned::large(LARGE_PAGE));
-        (Arc::strong_count(self) - 1 <= count_max).then(|| Pooled { buffer: Some(take()), pool })
+        let take = || self.0.lock().pop().unwrap_or_else(|| AlignedBuffer::large(HUGE_PAGE_BYTES));
+        (Arc::strong_count(self) - 1 <= count_max).then(|| PooledBuffer { buffer: Some(take()), pool })
     }
 
     /// Frees the buffers that are not in use.
@@ -181,19 +181,19 @@ impl Pool {
     }
 }
 
-impl Pooled {
+impl PooledBuffer {
     pub(super) fn as_mut_slice(&mut self) -> &mut [u8] {
-        self.buffer.as_mut().map_or(&mut [], Aligned::as_mut_slice)
+        self.buffer.as_mut().map_or(&mut [], AlignedBuffer::as_mut_slice)
     }
 }
 
-impl AsRef<[u8]> for Pooled {
+impl AsRef<[u8]> for PooledBuffer {
     fn as_ref(&self) -> &[u8] {
         self.buffer.as_ref().map_or(&[], AsRef::as_ref)
     }
 }
 
-impl Drop for Pooled {
+impl Drop for PooledBuffer {
     fn drop(&mut self) {
         self.pool.0.lock().extend(self.buffer.take());
     }
@@ -221,7 +221,7 @@ mod tests {
 
     #[test]
     fn a_buffer_comes_back_when_its_last_bytes_are_dropped() {
-        let pool = Arc::<Pool>::default();
+        let pool = Arc::<BufferPool>::default();
         let shared = Bytes::from_owner(pool.try_take(1).unwrap());
         assert!(pool.try_take(1).is_none());
         let part = shared.slice(1..2);

@@ -15,43 +15,48 @@ use futures_util::FutureExt;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::direct::{LARGE_PAGE, Pool, block_start};
+use super::direct::{BufferPool, HUGE_PAGE_BYTES, block_start};
 use super::files::DataFiles;
 use super::io_budget::IoClass;
 use super::reads::{GAP_MAX, runs};
-use super::value_format::{FileNumber, ValuePlace};
+use super::value_format::{FileNumber, ValueLocation};
 use super::volume::BLOCK;
 use ottla_base::env::Env;
 use ottla_base::memory::sorting_bytes;
 
 /// The maximum number of blocks that are remembered as having been read once: 4 GB of batches.
-const REMEMBERED_MAX: usize = 16 << 10;
+const READ_ONCE_MAX: usize = 16 << 10;
 /// The maximum number of runs in a direct read, which reads them sequentially. With more runs the page cache is faster,
 /// because it reads in parallel.
 const RUNS_MAX: usize = 8;
 /// How long blocks that were read ahead keep their buffer.
-const AHEAD_KEPT_FOR: Duration = Duration::from_secs(5);
+const READ_AHEAD_TTL: Duration = Duration::from_secs(5);
 
 /// A read that is done by the first thread that needs its result.
 type LazyRead = Arc<LazyLock<Option<Vec<Bytes>>, Box<dyn FnOnce() -> Option<Vec<Bytes>> + Send>>>;
 
 /// The direct read state of one data directory.
 pub(super) struct DirectReads {
-    buffers: Arc<Pool>,
+    buffers: Arc<BufferPool>,
     buffers_max: usize,
     read_once: Mutex<BTreeSet<(FileNumber, u64)>>,
-    ahead: Mutex<Vec<(Vec<ValuePlace>, LazyRead, Instant)>>,
+    ahead: Mutex<Vec<(Vec<ValueLocation>, LazyRead, Instant)>>,
 }
 
 impl DirectReads {
     pub(super) fn new(env: &Env) -> DirectReads {
-        let buffers_max = 2 + sorting_bytes(&env.memory().shares()) / 3 / LARGE_PAGE;
+        let buffers_max = 2 + sorting_bytes(&env.memory().shares()) / 3 / HUGE_PAGE_BYTES;
         DirectReads { buffers: Arc::default(), buffers_max, read_once: Mutex::default(), ahead: Mutex::default() }
     }
 
     /// Returns the unverified bytes of the `wanted` blocks, or `None` if they should be read through the page cache.
     /// Also starts the read-ahead of `next`. Blocking.
-    pub(super) fn read(&self, files: &DataFiles, wanted: &[ValuePlace], next: &[ValuePlace]) -> Option<Vec<Bytes>> {
+    pub(super) fn read(
+        &self,
+        files: &DataFiles,
+        wanted: &[ValueLocation],
+        next: &[ValueLocation],
+    ) -> Option<Vec<Bytes>> {
         let started = self.ahead.lock().extract_if(.., |(places, ..)| places[0] == wanted[0]).next();
         let started = started.filter(|(places, ..)| places.starts_with(wanted)).map(|(_, read, _)| read);
         // Consecutive fetches of one consumer may share a block.
@@ -68,7 +73,7 @@ impl DirectReads {
         }
         let bytes = read.as_deref()?[..wanted.len()].to_vec();
         let mut read_once = self.read_once.lock();
-        if read_once.len() >= REMEMBERED_MAX {
+        if read_once.len() >= READ_ONCE_MAX {
             read_once.clear();
         }
         read_once.extend(wanted.iter().map(|place| (place.file, place.at)));
@@ -77,17 +82,17 @@ impl DirectReads {
 
     /// Frees the buffers that are unused, or were filled for a consumer that has not returned.
     pub(super) fn free_unused(&self, now: Instant) {
-        self.ahead.lock().retain(|(.., started)| now < *started + AHEAD_KEPT_FOR);
+        self.ahead.lock().retain(|(.., started)| now < *started + READ_AHEAD_TTL);
         self.buffers.clear();
     }
 
     /// Prepares a direct read. Returns `None` unless `places` form a few uncached runs and a buffer is free.
-    fn prepare(&self, files: &DataFiles, places: &[ValuePlace]) -> Option<LazyRead> {
+    fn prepare(&self, files: &DataFiles, places: &[ValueLocation]) -> Option<LazyRead> {
         let mut parts = Vec::new();
         let mut filled = 0;
         for (run, range) in runs(places, GAP_MAX, u64::MAX) {
             let file = files.get(run[0].file).ok()??;
-            if !files.is_direct() || parts.len() == RUNS_MAX || run.iter().any(|place| file.has_middle_of(*place)) {
+            if !files.is_direct() || parts.len() == RUNS_MAX || run.iter().any(|place| file.is_middle_cached(*place)) {
                 return None;
             }
             let start = block_start(range.start);
@@ -96,9 +101,9 @@ impl DirectReads {
             let used = filled..offset(range.end);
             filled = used.end.next_multiple_of(BLOCK);
             // While the read holds the file, the file is neither truncated nor overwritten.
-            parts.push((file, files.open_directly(run[0].file).ok()?, start, used, slices));
+            parts.push((file, files.open_direct(run[0].file).ok()?, start, used, slices));
         }
-        let mut buffer = (1..=LARGE_PAGE).contains(&filled).then(|| self.buffers.try_take(self.buffers_max))??;
+        let mut buffer = (1..=HUGE_PAGE_BYTES).contains(&filled).then(|| self.buffers.try_take(self.buffers_max))??;
         let class = IoClass::of_thread();
         Some(Arc::new(LazyLock::new(Box::new(move || {
             for (_, file, start, used, _) in &parts {

@@ -16,11 +16,13 @@ use tokio::time::Instant;
 
 use super::cached_file::CachedFile;
 use super::damaged_files::DamagedFiles;
-use super::disk::{Disk, DiskFile, OpenMode, unless_missing};
+use super::disk::{Disk, DiskFile, OpenMode, ignore_not_found};
 use super::io_budget::IoClass;
-use super::io_watch::IoWatch;
+use super::io_watch::IoWatchdog;
 use super::scheduler::{IoScheduler, ScheduledFile};
-use super::value_format::{self, COMPLETE, DRAFT, FileNumber, SEALED, SPARE, VALUES, folder_of, path_in, path_of};
+use super::value_format::{
+    self, COMPLETE, FileNumber, SEALED, SPARE, TEMP_SUFFIX, VALUES, directory_of, path_in, path_of,
+};
 use super::verifications::VALID_MAX;
 use super::watched_file::{ReadWatch, WatchedFile};
 use ottla_base::env::Env;
@@ -67,7 +69,7 @@ impl DataFiles {
     ) -> DataFiles {
         let env = scheduler.env.clone();
         let watch = Arc::new(ReadWatch {
-            pending: IoWatch::new(&env),
+            pending: IoWatchdog::new(&env),
             damage: DamagedFiles::new(folder),
             scheduler: Arc::new(scheduler),
             verifications: Mutex::default(),
@@ -81,7 +83,7 @@ impl DataFiles {
         &self.watch
     }
 
-    /// True if [`DataFiles::open_directly`] bypasses the page cache.
+    /// True if [`DataFiles::open_direct`] bypasses the page cache.
     pub(super) fn is_direct(&self) -> bool {
         self.direct
     }
@@ -91,7 +93,7 @@ impl DataFiles {
     }
 
     /// The reads that are in progress.
-    pub(super) fn reading(&self) -> &IoWatch {
+    pub(super) fn reading(&self) -> &IoWatchdog {
         &self.watch.pending
     }
 
@@ -105,15 +107,15 @@ impl DataFiles {
 
     /// The value files and the sealed files that exist, ascending.
     pub(super) fn list(&self) -> io::Result<Vec<FileNumber>> {
-        let mut numbers = value_format::list(&*self.disk, &folder_of(&self.folder, 0), VALUES)?;
-        let sealed = value_format::list(&*self.disk, &folder_of(&self.folder, SEALED), COMPLETE)?;
+        let mut numbers = value_format::list(&*self.disk, &directory_of(&self.folder, 0), VALUES)?;
+        let sealed = value_format::list(&*self.disk, &directory_of(&self.folder, SEALED), COMPLETE)?;
         numbers.extend(sealed.into_iter().map(|number| number | SEALED));
         Ok(numbers)
     }
 
     /// Opens a file for block-aligned reads. Unlike a file from [`DataFiles::get`], it may be truncated or overwritten
     /// once it holds no live data.
-    pub(super) fn open_directly(&self, number: FileNumber) -> io::Result<Arc<dyn DiskFile>> {
+    pub(super) fn open_direct(&self, number: FileNumber) -> io::Result<Arc<dyn DiskFile>> {
         Ok(Arc::new(self.open_watched(number, OpenMode::Read(self.direct))?))
     }
 
@@ -131,7 +133,7 @@ impl DataFiles {
     }
 
     fn path_as(&self, number: FileNumber, suffix: &str) -> PathBuf {
-        path_in(&folder_of(&self.folder, number), number, suffix)
+        path_in(&directory_of(&self.folder, number), number, suffix)
     }
 
     /// Returns a shared file for a reader; `None` if it does not exist.
@@ -146,7 +148,7 @@ impl DataFiles {
                 }
                 open.removals
             };
-            let Some(file) = unless_missing(self.open_watched(number, OpenMode::Cached))? else { return Ok(None) };
+            let Some(file) = ignore_not_found(self.open_watched(number, OpenMode::Cached))? else { return Ok(None) };
             let file = Arc::new(CachedFile::new(file)?);
             let open = &mut *self.open.lock();
             // If a file was removed in the meantime, it may have been this one.
@@ -159,7 +161,7 @@ impl DataFiles {
 
     /// Like [`DataFiles::get`], for a reader that sends ranges directly from the file; `None` if the reader must copy
     /// them instead.
-    pub(super) fn get_for_sending(&self, number: FileNumber) -> Option<Arc<CachedFile>> {
+    pub(super) fn open_for_sending(&self, number: FileNumber) -> Option<Arc<CachedFile>> {
         let file = self.get(number).ok()?.filter(|file| file.can_send() && !self.damage().contains(number))?;
         let open = &mut *self.open.lock();
         // Stalled responses must not exhaust the file descriptors.
@@ -207,7 +209,7 @@ impl DataFiles {
 
     /// Creates the draft of a sealed file. It is written through the page cache, where its readers find it.
     pub(super) fn draft(&self, number: FileNumber, class: IoClass) -> io::Result<Arc<dyn DiskFile>> {
-        let file = self.disk.open(&self.path_as(number, DRAFT), OpenMode::Write(false))?;
+        let file = self.disk.open(&self.path_as(number, TEMP_SUFFIX), OpenMode::Write(false))?;
         file.set_length(0)?;
         Ok(Arc::new(ScheduledFile { file, scheduler: self.watch.scheduler.clone(), class }))
     }
@@ -215,19 +217,19 @@ impl DataFiles {
     /// Durably renames a complete draft to its final name.
     pub(super) fn add(&self, number: FileNumber) -> io::Result<()> {
         let _changing = self.hold();
-        self.disk.rename(&self.path_as(number, DRAFT), &self.path(number))?;
-        self.disk.sync_folder(&folder_of(&self.folder, number))
+        self.disk.rename(&self.path_as(number, TEMP_SUFFIX), &self.path(number))?;
+        self.disk.sync_folder(&directory_of(&self.folder, number))
     }
 
     /// Removes a file that no row points to, or its draft. With `as_spare`, a value file that nothing else uses is kept
     /// as a spare to be overwritten, and the result is true. Blocks for a fraction of a second.
     pub(super) fn remove(&self, number: FileNumber, as_spare: bool) -> io::Result<bool> {
-        let folder = folder_of(&self.folder, number);
+        let folder = directory_of(&self.folder, number);
         let path = self.path(number);
-        let removed = self.path_as(number, if number & SEALED == 0 { SPARE } else { DRAFT });
+        let removed = self.path_as(number, if number & SEALED == 0 { SPARE } else { TEMP_SUFFIX });
         let renamed = {
             let _changing = self.hold();
-            unless_missing(self.disk.rename(&path, &removed))?
+            ignore_not_found(self.disk.rename(&path, &removed))?
         };
         let (shared, was_sent) = {
             let mut open = self.open.lock();
@@ -244,7 +246,7 @@ impl DataFiles {
             // An earlier call has removed it, and it may be a spare by now.
             return Ok(false);
         }
-        let Some(file) = unless_missing(self.disk.open(&removed, OpenMode::Read(false)))? else { return Ok(false) };
+        let Some(file) = ignore_not_found(self.disk.open(&removed, OpenMode::Read(false)))? else { return Ok(false) };
         if as_spare && !is_read && !file.is_linked()? {
             file.forget_cached()?;
             return self.disk.sync_folder(&folder).map(|()| true);
@@ -254,7 +256,7 @@ impl DataFiles {
 
     /// Deletes a spare file.
     pub(super) fn remove_spare(&self, number: FileNumber) -> io::Result<()> {
-        self.delete(&self.path_as(number, SPARE), &folder_of(&self.folder, number), false)
+        self.delete(&self.path_as(number, SPARE), &directory_of(&self.folder, number), false)
     }
 
     fn delete(&self, path: &Path, folder: &Path, is_read: bool) -> io::Result<()> {
@@ -273,7 +275,7 @@ impl DataFiles {
 
     /// Forces every block to be verified again before it is sent, even by responses that already reference a range of
     /// it.
-    pub(super) fn forget_verifications(&self) {
+    pub(super) fn clear_verifications(&self) {
         *self.watch.verifications.lock() = Default::default();
         self.open.lock().files.values().for_each(|(file, _)| _ = file.misses.fetch_add(1, Ordering::Relaxed));
     }

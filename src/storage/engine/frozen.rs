@@ -20,12 +20,12 @@ use super::batch_rows::{BatchId, BatchRow, id_of, key_of};
 use super::disk::{Disk, DiskFile, KernelDisk, OpenMode};
 use super::groups::{StoredFile, ValueGroup};
 use super::plan::{BatchSource, PlanLimits, plan};
-use super::rocks::{FAMILIES, everything, examine_in_use, failed, family_of, open_read_only, quiet_options};
+use super::rocks::{FAMILIES, check_live_files, everything, failed, family_of, open_read_only, quiet_options};
 use super::row_changes::{self, RowChange};
 use super::rows::{RowView, RowVisitor};
-use super::sealed_file::examine_sealed;
+use super::sealed_file::verify_sealed_file;
 use super::small_store::KeyAndValue;
-use super::value_format::{self, FileNumber, Position, SEALED, VALUES, VALUES_FOLDER, ValuePlace, path_of};
+use super::value_format::{self, FileNumber, Position, SEALED, VALUES, VALUES_DIR, ValueLocation, path_of};
 use super::windowed_file::WindowedFile;
 use super::write::StorageFailure;
 use super::{audit, catalog, rocks_files};
@@ -97,7 +97,7 @@ impl Row<'_> {
 }
 
 /// A read-only view of the `records` directory of a data directory.
-pub struct Frozen {
+pub struct ReadOnlyEngine {
     folder: PathBuf,
     rows: DB,
     /// The file that was read last.
@@ -109,26 +109,26 @@ pub struct Frozen {
     overlays: BTreeMap<Family, Overlay>,
 }
 
-impl Frozen {
+impl ReadOnlyEngine {
     /// Opens the `records` directory and reads the commits that recovery would replay. With `thorough`, every commit of
     /// the value log is checked.
-    pub fn open(folder: &Path, thorough: bool, findings: &mut Vec<Finding>) -> Result<Frozen, StorageFailure> {
-        Frozen::open_counting(folder, thorough, findings, &AtomicU64::default())
+    pub fn open(folder: &Path, thorough: bool, findings: &mut Vec<Finding>) -> Result<ReadOnlyEngine, StorageFailure> {
+        ReadOnlyEngine::open_counting(folder, thorough, findings, &AtomicU64::default())
     }
 
-    /// Like [`Frozen::open`], but adds the bytes of the value log to `read_bytes` as they are read.
+    /// Like [`ReadOnlyEngine::open`], but adds the bytes of the value log to `read_bytes` as they are read.
     pub fn open_counting(
         folder: &Path,
         thorough: bool,
         findings: &mut Vec<Finding>,
         read_bytes: &AtomicU64,
-    ) -> Result<Frozen, StorageFailure> {
+    ) -> Result<ReadOnlyEngine, StorageFailure> {
         let rows = folder.join("rows");
         let db = open_read_only(&rows, &quiet_options())?;
         let overlays = FAMILIES.map(|family| (family, Overlay::default())).into();
         let (open, damaged, groups) = Default::default();
         let mut frozen =
-            Frozen { folder: folder.to_owned(), rows: db, open, damaged, groups, position: None, overlays };
+            ReadOnlyEngine { folder: folder.to_owned(), rows: db, open, damaged, groups, position: None, overlays };
         let row = frozen.value(Family::State, &keys::position())?;
         if let Some(row) = row {
             frozen.position = Position::decode(&row);
@@ -162,7 +162,7 @@ impl Frozen {
             // The audit has already reported any missing file.
             let path = path_of(&self.folder, number);
             let Ok(file) = WindowedFile::on_device(&path) else { continue };
-            match examine_sealed(&*file, number, &|bytes| _ = read_bytes.fetch_add(bytes, Ordering::Relaxed)) {
+            match verify_sealed_file(&*file, number, &|bytes| _ = read_bytes.fetch_add(bytes, Ordering::Relaxed)) {
                 Ok(wrong) => {
                     findings.extend(wrong.into_iter().map(|(at, what)| Finding::damage(&path, Some(at), what)))
                 }
@@ -187,7 +187,7 @@ impl Frozen {
     }
 
     fn read_groups(&mut self, thorough: bool, findings: &mut Vec<Finding>, read_bytes: &AtomicU64) -> io::Result<()> {
-        let folder = self.folder.join(VALUES_FOLDER);
+        let folder = self.folder.join(VALUES_DIR);
         let numbers = value_format::list(&KernelDisk, &folder, VALUES)?;
         let last = numbers.last().copied();
         let flushed = self.position;
@@ -240,7 +240,7 @@ impl Frozen {
                 findings.push(Finding::damage(&self.folder.join("rows"), None, failure.to_string()));
             }
         }
-        findings.extend(examine_in_use(&self.rows)?);
+        findings.extend(check_live_files(&self.rows)?);
         Ok(())
     }
 
@@ -277,10 +277,10 @@ impl Frozen {
             BatchSource::Batch(id, row) => return vec![(id, row)],
             BatchSource::Block(block) => block,
         };
-        let ValuePlace { file, at, length } = block.place;
+        let ValueLocation { file, at, length } = block.place;
         let batches = self.read(Batch::Placed(file, at, length)).ok().and_then(|bytes| block.batches(&bytes));
         let batches = batches.unwrap_or_else(|| vec![(block.ids.start, 0..0)]).into_iter();
-        let place = |range: std::ops::Range<usize>| ValuePlace {
+        let place = |range: std::ops::Range<usize>| ValueLocation {
             file,
             at: at + range.start as u64,
             length: range.len() as u32,
@@ -325,7 +325,7 @@ impl Frozen {
     }
 }
 
-impl RowView for Frozen {
+impl RowView for ReadOnlyEngine {
     fn visit(&self, family: Family, range: (Key, Key), visit: &mut RowVisitor<'_>) -> Result<(), StorageFailure> {
         let overlay = &self.overlays[&family];
         let from = range.0.as_slice();
@@ -425,16 +425,16 @@ impl RowView for DamagedRows {
 }
 
 /// The metadata store (see [`super::SmallStore`]) of a broker that is not running.
-pub struct FrozenStore {
+pub struct ReadOnlyMetaStore {
     rows: DB,
 }
 
-impl FrozenStore {
-    pub fn open(folder: &Path) -> Result<FrozenStore, StorageFailure> {
+impl ReadOnlyMetaStore {
+    pub fn open(folder: &Path) -> Result<ReadOnlyMetaStore, StorageFailure> {
         rocks_files::check_openable(folder)?;
         let rows = DB::open_for_read_only(&quiet_options(), folder, false);
         let rows = rows.map_err(|failure| StorageFailure(format!("{}: {failure}", folder.display())))?;
-        Ok(FrozenStore { rows })
+        Ok(ReadOnlyMetaStore { rows })
     }
 
     /// Every row, in order.
@@ -452,7 +452,7 @@ impl FrozenStore {
 
     /// Checks the parts of the files that RocksDB does not verify.
     pub fn check_files(&self, findings: &mut Vec<Finding>) -> Result<(), StorageFailure> {
-        findings.extend(examine_in_use(&self.rows)?);
+        findings.extend(check_live_files(&self.rows)?);
         Ok(())
     }
 }

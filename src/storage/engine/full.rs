@@ -12,20 +12,20 @@ use parking_lot::{Condvar, Mutex};
 use super::write::StorageFailure;
 
 /// The pause between retries of a write on a full disk.
-pub(super) const FULL_DISK_PAUSE: Duration = Duration::from_millis(500);
+pub(super) const FULL_DISK_BACKOFF: Duration = Duration::from_millis(500);
 
 /// Why a commit failed.
 #[derive(Debug)]
 pub(super) enum Failure {
     /// The disk is full. Nothing was changed.
-    DiskFull(String, Shortage),
+    DiskFull(String, ExhaustedResource),
     /// The directory has failed permanently.
     Final(StorageFailure),
 }
 
 /// The resource that is exhausted when a disk is reported as full.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Shortage {
+pub(super) enum ExhaustedResource {
     Space,
     /// A disk quota or the file descriptors are used up.
     Quota,
@@ -53,19 +53,19 @@ pub(super) fn is_full(error: &io::Error) -> bool {
 }
 
 /// Ignores a full disk, for optional steps: a copy-on-write file system needs space even to truncate a file.
-pub(super) fn unless_full(outcome: io::Result<()>) -> io::Result<()> {
+pub(super) fn ignore_disk_full(outcome: io::Result<()>) -> io::Result<()> {
     outcome.or_else(|error| if is_full(&error) { Ok(()) } else { Err(error) })
 }
 
 /// Tracks whether a writer is blocked on a full disk.
 #[derive(Default)]
-pub(super) struct Fullness {
+pub(super) struct DiskFullState {
     full: AtomicBool,
     ended: Mutex<bool>,
     end_signal: Condvar,
 }
 
-impl Fullness {
+impl DiskFullState {
     /// True while a write is blocked.
     pub(super) fn is_full(&self) -> bool {
         self.full.load(Ordering::Acquire)
@@ -83,7 +83,7 @@ impl Fullness {
         self.begin(why);
         let mut ended = self.ended.lock();
         if !*ended {
-            self.end_signal.wait_for(&mut ended, FULL_DISK_PAUSE);
+            self.end_signal.wait_for(&mut ended, FULL_DISK_BACKOFF);
         }
         !*ended
     }

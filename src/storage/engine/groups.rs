@@ -21,8 +21,8 @@ use bytes::Buf;
 use super::disk::{Disk, DiskFile, KernelDisk, OpenMode};
 use super::row_changes;
 use super::value_format::{
-    self, FILE_HEADER_BYTES, FileKind, FileNumber, GROUP_BYTES_MAX, GROUP_MAGIC, HEADER_BYTES, PADDED,
-    SUMMED_HEADER_BYTES, SYNCED, VALUES,
+    self, CHECKSUMMED_HEADER_BYTES, FILE_HEADER_BYTES, FileKind, FileNumber, GROUP_BYTES_MAX, GROUP_MAGIC,
+    HEADER_BYTES, PADDED, SYNCED, VALUES,
 };
 use super::volume::BLOCK;
 use crate::findings::Finding;
@@ -55,16 +55,16 @@ impl ValueGroup {
     }
 
     /// The end of the bytes that the checksum covers.
-    fn summed_end(&self) -> u64 {
+    fn checksummed_end(&self) -> u64 {
         self.values().end + self.rows_bytes
     }
 
     pub(super) fn end(&self) -> u64 {
-        self.summed_end().next_multiple_of(if self.is_padded { BLOCK as u64 } else { 1 })
+        self.checksummed_end().next_multiple_of(if self.is_padded { BLOCK as u64 } else { 1 })
     }
 
     /// Parses the header of a group at `at`; `None` if its magic or position is wrong, or its size is impossible.
-    fn of_header(header: &[u8], at: u64) -> Option<ValueGroup> {
+    fn from_header(header: &[u8], at: u64) -> Option<ValueGroup> {
         let mut fields = header.get(..HEADER_BYTES)?;
         let magic = fields.get_u32();
         let flags = fields.get_u8();
@@ -87,8 +87,8 @@ pub(super) struct StoredFile {
 }
 
 /// Checks every group in the value files of `folder`, including its row changes, and reports what is wrong. For tests;
-/// the commands that examine a data directory also need its rows, and use [`super::Frozen`].
-pub fn examine_values(folder: &Path) -> io::Result<Vec<Finding>> {
+/// the commands that examine a data directory also need its rows, and use [`super::ReadOnlyEngine`].
+pub fn check_value_files(folder: &Path) -> io::Result<Vec<Finding>> {
     let mut findings = Vec::new();
     let numbers = value_format::list(&KernelDisk, folder, VALUES)?;
     let last = numbers.last().copied();
@@ -151,7 +151,7 @@ impl StoredFile {
         };
         let mut at = begin.clamp(FILE_HEADER_BYTES as u64, self.length.max(FILE_HEADER_BYTES as u64));
         while at < self.length {
-            if let Some((group, rows)) = self.whole_group(at, salt)? {
+            if let Some((group, rows)) = self.valid_group(at, salt)? {
                 visit(&group, &rows)?;
                 at = group.end();
                 continue;
@@ -183,12 +183,12 @@ impl StoredFile {
         let note = Finding::note(&self.path, Some(at), what);
         if has_next {
             let was_in_flight = self.next_group(at + 1, salt, &|group| group.synced_before.is_some())?.is_some();
-            return Ok((was_in_flight && self.synced_behind(at, salt)?.is_none()).then_some(Some(note)));
+            return Ok((was_in_flight && self.group_after_sync(at, salt)?.is_none()).then_some(Some(note)));
         }
         if self.is_reused() && self.has_small_change(at, salt)? {
             return Ok(Some(Some(Finding::damage(&self.path, Some(at), LAST_GROUP_DAMAGED))));
         }
-        let group = ValueGroup::of_header(&self.read(at, (self.length - at).min(HEADER_BYTES as u64) as usize)?, at);
+        let group = ValueGroup::from_header(&self.read(at, (self.length - at).min(HEADER_BYTES as u64) as usize)?, at);
         let has_old_bytes = self.is_reused() && group.map_or(at, |group| group.end()) + BLOCK as u64 <= self.length;
         Ok(has_old_bytes.then(|| group.map(|_| note)))
     }
@@ -201,14 +201,14 @@ impl StoredFile {
         for flipped in std::iter::once(None).chain((0..8 * stored.len()).map(Some)) {
             let mut header = stored.clone();
             flipped.inspect(|bit| header[bit / 8] ^= 1 << (bit % 8));
-            let Some(group) = ValueGroup::of_header(&header, at) else { continue };
-            let end = group.summed_end().next_multiple_of(BLOCK as u64);
+            let Some(group) = ValueGroup::from_header(&header, at) else { continue };
+            let end = group.checksummed_end().next_multiple_of(BLOCK as u64);
             if end > self.length.min(at + SEARCHED_BYTES_MAX) {
                 continue;
             }
-            let padding = self.read(group.summed_end(), (end - group.summed_end()) as usize)?;
+            let padding = self.read(group.checksummed_end(), (end - group.checksummed_end()) as usize)?;
             let flips = u32::from(flipped.is_some()) + padding.iter().map(|byte| byte.count_ones()).sum::<u32>();
-            let read = || self.read(at, (group.summed_end() - at) as usize);
+            let read = || self.read(at, (group.checksummed_end() - at) as usize);
             let is_explained = match flips {
                 0 if end - at <= SMALL_GROUP_BYTES => changed_byte(&read()?, salt, |_| true).is_some(),
                 0 => changed_byte(&read()?, salt, u32::is_power_of_two).is_some(),
@@ -223,13 +223,13 @@ impl StoredFile {
     }
 
     /// The position of a valid group that was written after the byte `at` had been synced.
-    pub(super) fn synced_behind(&self, at: u64, salt: u32) -> io::Result<Option<u64>> {
+    pub(super) fn group_after_sync(&self, at: u64, salt: u32) -> io::Result<Option<u64>> {
         self.next_group(at + 1, salt, &|group| group.synced_before.is_some_and(|synced| synced > at))
     }
 
     /// Visits the row changes of consecutive valid groups, until one reaches the end of `range`. Returns where the last
     /// one ends.
-    pub(super) fn visit_whole_groups(
+    pub(super) fn visit_valid_groups(
         &self,
         salt: u32,
         range: Range<u64>,
@@ -237,7 +237,7 @@ impl StoredFile {
     ) -> io::Result<u64> {
         let mut at = range.start;
         while at < range.end
-            && let Some((group, rows)) = self.whole_group(at, salt)?
+            && let Some((group, rows)) = self.valid_group(at, salt)?
         {
             visit(&rows)?;
             at = group.end();
@@ -246,13 +246,13 @@ impl StoredFile {
     }
 
     /// The group at `at` and its rows, if its checksum is valid.
-    pub(super) fn whole_group(&self, at: u64, salt: u32) -> io::Result<Option<(ValueGroup, Vec<u8>)>> {
+    pub(super) fn valid_group(&self, at: u64, salt: u32) -> io::Result<Option<(ValueGroup, Vec<u8>)>> {
         let header = self.read(at, (self.length - at).min(HEADER_BYTES as u64) as usize)?;
-        let Some(group) = ValueGroup::of_header(&header, at).filter(|group| group.end() <= self.length) else {
+        let Some(group) = ValueGroup::from_header(&header, at).filter(|group| group.end() <= self.length) else {
             return Ok(None);
         };
         let mut bytes = self.read(at, (group.end() - at) as usize)?;
-        let padding = bytes.split_off((group.summed_end() - at) as usize);
+        let padding = bytes.split_off((group.checksummed_end() - at) as usize);
         if !is_whole(&bytes[..HEADER_BYTES], &bytes[HEADER_BYTES..], salt) || used_bytes(&padding) > 0 {
             return Ok(None);
         }
@@ -269,7 +269,7 @@ impl StoredFile {
             let bytes = self.read(at, (self.length - at).min(WINDOW) as usize)?;
             for (offset, _) in bytes.windows(magic.len()).enumerate().filter(|(_, window)| *window == magic) {
                 let candidate = at + offset as u64;
-                if self.whole_group(candidate, salt)?.is_some_and(|(group, _)| wanted(&group)) {
+                if self.valid_group(candidate, salt)?.is_some_and(|(group, _)| wanted(&group)) {
                     return Ok(Some(candidate));
                 }
             }
@@ -299,11 +299,11 @@ impl StoredFile {
         }
         let header = self.read(at, left.min(HEADER_BYTES as u64) as usize)?;
         let begins = header.iter().zip(GROUP_MAGIC.to_be_bytes()).all(|(byte, magic)| *byte == magic);
-        let group = ValueGroup::of_header(&header, at);
+        let group = ValueGroup::from_header(&header, at);
         if !is_last {
             return damage("the data at this position is incomplete or has a checksum mismatch".into());
         }
-        if self.lacks_a_sector(at, group, salt)? && !self.was_whole(at, salt)? {
+        if self.has_unwritten_sector(at, group, salt)? && !self.was_complete(at, salt)? {
             let what = "incomplete write, typical of a power failure; it will be truncated at startup";
             return Ok(Finding::note(&self.path, Some(at), what));
         }
@@ -311,7 +311,7 @@ impl StoredFile {
             return damage(LAST_GROUP_DAMAGED.into());
         }
         let is_torn = group.is_some() || (left < HEADER_BYTES as u64 && begins);
-        if !is_torn || self.was_whole(at, salt)? {
+        if !is_torn || self.was_complete(at, salt)? {
             return damage("the data at the end of the file is corrupt".into());
         }
         let what = format!("incomplete write, typical of a crash: {left} bytes will be truncated at startup");
@@ -319,7 +319,7 @@ impl StoredFile {
     }
 
     /// True if the file ends with preallocated zeros, and a sector of its invalid last group, at `at`, is still zero.
-    fn lacks_a_sector(&self, at: u64, group: Option<ValueGroup>, salt: u32) -> io::Result<bool> {
+    fn has_unwritten_sector(&self, at: u64, group: Option<ValueGroup>, salt: u32) -> io::Result<bool> {
         let bytes = self.read(at, (self.length - at) as usize)?;
         let used = used_bytes(&bytes).max(group.map_or(0, |group| (group.end() - at) as usize));
         let is_changed_zero = bytes.iter().filter(|&&byte| byte != 0).count() == 1;
@@ -336,12 +336,12 @@ impl StoredFile {
             start += sector.len();
         }
         // Records may contain sectors of zeros, so those alone do not prove a power failure.
-        let changed = group.and_then(|it| changed_byte(&bytes[..(it.summed_end() - at) as usize], salt, |_| true));
+        let changed = group.and_then(|it| changed_byte(&bytes[..(it.checksummed_end() - at) as usize], salt, |_| true));
         Ok(zero_sectors.iter().any(|sector| changed.is_none_or(|place| sector.contains(&place))))
     }
 
     /// True if changing one byte of the header at `at` yields a valid last group of the file.
-    fn was_whole(&self, at: u64, salt: u32) -> io::Result<bool> {
+    fn was_complete(&self, at: u64, salt: u32) -> io::Result<bool> {
         let bytes = self.read(at, (self.length - at) as usize)?;
         let Some((header, body)) = bytes.split_at_checked(HEADER_BYTES) else { return Ok(false) };
         let used = HEADER_BYTES + used_bytes(body);
@@ -349,7 +349,8 @@ impl StoredFile {
         for (place, original) in header.iter().enumerate() {
             for byte in 0..=u8::MAX {
                 mended[place] = byte;
-                let end = ValueGroup::of_header(&mended, at).map_or(0, |group| (group.summed_end() - at) as usize);
+                let end =
+                    ValueGroup::from_header(&mended, at).map_or(0, |group| (group.checksummed_end() - at) as usize);
                 if (used..=bytes.len()).contains(&end) && is_whole(&mended, &bytes[HEADER_BYTES..end], salt) {
                     return Ok(true);
                 }
@@ -372,7 +373,7 @@ fn is_whole(header: &[u8], body: &[u8], salt: u32) -> bool {
 
 /// The stored checksum XOR the computed one.
 fn checksum_difference(header: &[u8], body: &[u8], salt: u32) -> u32 {
-    let (summed, mut stored) = header.split_at(SUMMED_HEADER_BYTES);
+    let (summed, mut stored) = header.split_at(CHECKSUMMED_HEADER_BYTES);
     stored.get_u32() ^ crc32c::crc32c_append(crc32c::crc32c_append(salt, summed), body)
 }
 

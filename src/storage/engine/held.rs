@@ -15,9 +15,9 @@ use super::value_format::{FileNumber, Position};
 use super::values::NewValue;
 use crate::keys::LogNumber;
 
-/// Holding starts once `1 / FIRST_HELD_SHARE` of a file has been written, so a directory with little write traffic
+/// Holding starts once `1 / FIRST_HELD_DIVISOR` of a file has been written, so a directory with little write traffic
 /// holds nothing.
-const FIRST_HELD_SHARE: u64 = 128;
+const FIRST_HELD_DIVISOR: u64 = 128;
 /// The memory that a held batch takes in addition to its bytes.
 const ENTRY_BYTES: u64 = 128;
 
@@ -59,7 +59,7 @@ pub(super) struct HeldFile {
 impl HeldValues {
     pub(super) fn new(file_bytes: u64, limits: HoldLimits) -> HeldValues {
         let state = Mutex::new(HeldFiles { limits, ..HeldFiles::default() });
-        HeldValues { first_held_at: file_bytes / FIRST_HELD_SHARE, total_bytes: Arc::default(), state }
+        HeldValues { first_held_at: file_bytes / FIRST_HELD_DIVISOR, total_bytes: Arc::default(), state }
     }
 
     /// Keeps the values of the commit at `position`. Returns true if its file should be closed.

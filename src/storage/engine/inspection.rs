@@ -16,8 +16,8 @@ use super::disk::DiskFile;
 use super::full::is_full;
 use super::plan::{self, BatchSource, PlanLimits};
 use super::store::Store;
-use super::value_format::{FileNumber, ValuePlace};
-use super::write::{StorageFailure, io_failed};
+use super::value_format::{FileNumber, ValueLocation};
+use super::write::{StorageFailure, io_failure};
 
 /// The bytes that one plan covers.
 const STEP: PlanLimits = PlanLimits::of(1 << 20);
@@ -72,13 +72,13 @@ impl Inspector<'_> {
         &mut self,
         source: &BatchSource,
     ) -> Result<Option<Vec<(BatchId, StoredBatch)>>, StorageFailure> {
-        let is_sound = |batches: &[(_, StoredBatch)]| batches.iter().all(|it| matches!(it.1, StoredBatch::Sound(_)));
+        let is_intact = |batches: &[(_, StoredBatch)]| batches.iter().all(|it| matches!(it.1, StoredBatch::Sound(_)));
         let mut batches = self.read(source)?;
-        if !is_sound(&batches) {
+        if !is_intact(&batches) {
             self.open = None;
             batches = self.read(source)?;
         }
-        let Some(place) = source.place().filter(|_| !is_sound(&batches)) else { return Ok(Some(batches)) };
+        let Some(place) = source.place().filter(|_| !is_intact(&batches)) else { return Ok(Some(batches)) };
         let now = plan::plan(&*self.store.view()?, source.ids(), STEP)?;
         let is_current = now.located.first().is_some_and(|it| it.ids() == source.ids() && it.place() == Some(place));
         if is_current {
@@ -88,7 +88,7 @@ impl Inspector<'_> {
     }
 
     fn read(&mut self, source: &BatchSource) -> Result<Vec<(BatchId, StoredBatch)>, StorageFailure> {
-        let judge = |id, known, bytes: Bytes| match is_sound_batch(id, known, &bytes) {
+        let judge = |id, known, bytes: Bytes| match is_intact_batch(id, known, &bytes) {
             true => (id, StoredBatch::Sound(bytes)),
             false => (id, StoredBatch::Damaged(Some(bytes.len() as u64))),
         };
@@ -110,12 +110,12 @@ impl Inspector<'_> {
 
     /// Reads the bytes at `place`; `None` if they are unreadable. Returns an error if the failure is not caused by the
     /// file.
-    fn bytes_at(&mut self, place: ValuePlace) -> Result<Option<Bytes>, StorageFailure> {
+    fn bytes_at(&mut self, place: ValueLocation) -> Result<Option<Bytes>, StorageFailure> {
         let mut read = || -> io::Result<Bytes> {
             let file = match self.open.take().filter(|(number, _)| *number == place.file) {
                 Some((_, file)) => file,
                 None => {
-                    let file = self.store.files.open_directly(place.file)?;
+                    let file = self.store.files.open_direct(place.file)?;
                     // A faulty read may have left wrong bytes in the page cache.
                     file.forget_cached()?;
                     file
@@ -124,7 +124,7 @@ impl Inspector<'_> {
             direct::read_exact(&*self.open.insert((place.file, file)).1, place.at, place.length as usize)
         };
         match read() {
-            Err(error) if is_full(&error) => Err(io_failed("read a batch")(error)),
+            Err(error) if is_full(&error) => Err(io_failure("read a batch")(error)),
             outcome => Ok(outcome.ok()),
         }
     }
@@ -137,7 +137,7 @@ pub(super) fn checked_batches(block: &SealedBlock, bytes: &[u8]) -> Option<Vec<(
 }
 
 /// True if `bytes` are the intact batch `id`, as far as can be verified from the bytes and the `known` header fields.
-pub(super) fn is_sound_batch(id: BatchId, known: Option<BatchFrame>, bytes: &[u8]) -> bool {
+pub(super) fn is_intact_batch(id: BatchId, known: Option<BatchFrame>, bytes: &[u8]) -> bool {
     BatchFrame::of(id, bytes).is_some_and(|found| known.is_none_or(|known| known == found))
         && ottla_records::crc_matches(bytes)
 }

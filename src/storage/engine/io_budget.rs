@@ -24,19 +24,19 @@ const EXPECTED_BYTES_PER_SECOND: f64 = 500.0 * MB;
 /// A disk with this base latency is probably a network volume, where a large operation delays every commit behind it.
 pub(super) const SLOW_DISK: Duration = Duration::from_micros(700);
 /// Producers count as active for this time after a commit.
-const ACTIVE_FOR: Duration = Duration::from_millis(500);
+const ACTIVE_PERIOD: Duration = Duration::from_millis(500);
 /// I/O below this rate is assumed not to cause late commits.
 const HARMLESS_RATE: f64 = 4.0 * MB;
 /// If the limit and the I/O stay below this rate for this time, the remaining latency is taken to have another cause.
-const FUTILE_LIMIT: f64 = 16.0 * MB;
-const FUTILE_AFTER: Duration = Duration::from_secs(3);
+const INEFFECTIVE_RATE: f64 = 16.0 * MB;
+const INEFFECTIVE_AFTER: Duration = Duration::from_secs(3);
 /// The other cause of latency is considered over once no interval has been late for this long, relative to the base
 /// latency.
 const RECOVERED_AFTER: Duration = Duration::from_secs(1);
 /// Above this producer write rate, the minimum rates of the classes grow, and may themselves delay commits.
 const LIGHT_WRITE_RATE: f64 = 32.0 * MB;
 /// The limit rises slowly for this long after it was lowered, and is removed once it exceeds the maximum rate.
-const CAUTIOUS_FOR: Duration = Duration::from_secs(1);
+const SLOW_RAMP_PERIOD: Duration = Duration::from_secs(1);
 const LIMIT_MAX: f64 = 2000.0 * MB;
 /// An operation costs at least this many bytes, because volumes also limit the operations per second.
 const OPERATION_BYTES: u64 = 32 << 10;
@@ -90,7 +90,7 @@ struct Interval {
     used: PerClass<u64>,
 }
 
-/// The totals of consecutive intervals in which the limit was below `FUTILE_LIMIT`.
+/// The totals of consecutive intervals in which the limit was below `INEFFECTIVE_RATE`.
 #[derive(Default)]
 struct ThrottledPeriod {
     elapsed: Duration,
@@ -112,10 +112,10 @@ struct AcceptedLatency {
 /// The state of one disk's I/O scheduler.
 pub(super) struct IoBudget {
     interval: Interval,
-    interval_begun: Instant,
+    interval_start: Instant,
     /// The base latency of the current period and of the previous one.
     base: [Duration; 2],
-    period_begun: Instant,
+    period_start: Instant,
     last_commit: Option<Instant>,
     /// When producers last wrote more than a trickle.
     pub last_burst: Option<Instant>,
@@ -130,16 +130,16 @@ pub(super) struct IoBudget {
     /// Set while storage maintenance is freeing space: the bytes that producers may still write before maintenance is
     /// considered to be lagging. It then gets twice the producers' rate, which is enough to rewrite files that are
     /// three quarters dead.
-    pub reclaim_patience: Option<u64>,
+    pub reclaim_slack_bytes: Option<u64>,
 }
 
 impl IoBudget {
     pub(super) fn new(now: Instant) -> IoBudget {
         IoBudget {
             interval: Interval::default(),
-            interval_begun: now,
+            interval_start: now,
             base: [Duration::MAX; 2],
-            period_begun: now,
+            period_start: now,
             last_commit: None,
             last_burst: None,
             load: DiskLoad::default(),
@@ -148,7 +148,7 @@ impl IoBudget {
             throttled: ThrottledPeriod::default(),
             accepted: None,
             next_turn: [now; 4],
-            reclaim_patience: None,
+            reclaim_slack_bytes: None,
         }
     }
 
@@ -166,7 +166,7 @@ impl IoBudget {
             self.last_burst = Some(now);
         }
         self.last_commit = Some(now);
-        self.reclaim_patience = self.reclaim_patience.map(|left| left.saturating_sub(bytes));
+        self.reclaim_slack_bytes = self.reclaim_slack_bytes.map(|left| left.saturating_sub(bytes));
         self.advance(now);
     }
 
@@ -189,7 +189,7 @@ impl IoBudget {
     }
 
     pub(super) fn has_producers(&self, now: Instant) -> bool {
-        self.last_commit.is_some_and(|last| now < last + ACTIVE_FOR)
+        self.last_commit.is_some_and(|last| now < last + ACTIVE_PERIOD)
     }
 
     fn base_latency(&self) -> Duration {
@@ -201,7 +201,7 @@ impl IoBudget {
         let left = self.limit.map(|(limit, _)| limit - above);
         // A steady stream disturbs producers less than bursts do, even if the disk could handle the bursts.
         let steady = (4.0 * self.load.write_rate).max(128.0 * MB);
-        let behind_min = if self.reclaim_patience == Some(0) { 2.0 * self.load.write_rate } else { 0.0 };
+        let behind_min = if self.reclaim_slack_bytes == Some(0) { 2.0 * self.load.write_rate } else { 0.0 };
         let reclaim_min = behind_min.max(self.load.write_rate / 8.0).max(HARMLESS_RATE);
         match class {
             IoClass::Immediate | IoClass::Consumer => None,
@@ -211,13 +211,13 @@ impl IoBudget {
     }
 
     fn advance(&mut self, now: Instant) {
-        let elapsed = now.saturating_duration_since(self.interval_begun);
+        let elapsed = now.saturating_duration_since(self.interval_start);
         if elapsed < INTERVAL {
             return;
         }
         let ended = std::mem::take(&mut self.interval);
         let seconds = elapsed.as_secs_f64();
-        self.interval_begun = now;
+        self.interval_start = now;
         self.used = ended.used.map(|bytes| bytes as f64 / seconds);
         let is_loaded =
             |fifths, bytes| ended.busy >= elapsed * fifths / 5 && ended.written >= u64::from(ended.commits) * bytes;
@@ -230,9 +230,9 @@ impl IoBudget {
         average(&mut self.load.read_rate, self.used[IoClass::Consumer as usize]);
         average(&mut self.load.backlog_share, f64::from(is_backlogged));
         if ended.commits > 0 {
-            if now >= self.period_begun + BASE_PERIOD {
+            if now >= self.period_start + BASE_PERIOD {
                 self.base = [Duration::MAX, self.base[0]];
-                self.period_begun = now;
+                self.period_start = now;
             }
             self.base[0] = self.base[0].min(ended.latency / ended.commits);
         }
@@ -250,7 +250,7 @@ impl IoBudget {
         }
         self.accepted.take_if(|accepted| !is_light || now >= accepted.until || accepted.unneeded >= RECOVERED_AFTER);
         let mut period = std::mem::take(&mut self.throttled);
-        if !is_light || self.limit.is_none_or(|(limit, _)| limit >= FUTILE_LIMIT) {
+        if !is_light || self.limit.is_none_or(|(limit, _)| limit >= INEFFECTIVE_RATE) {
             return;
         }
         period.elapsed += elapsed;
@@ -258,14 +258,14 @@ impl IoBudget {
         period.late_commits += ended.late_commits;
         period.latency += ended.latency;
         period.used_bytes += ended.used[IoClass::Consumer as usize..].iter().sum::<u64>() as f64;
-        if period.elapsed < FUTILE_AFTER {
+        if period.elapsed < INEFFECTIVE_AFTER {
             self.throttled = period;
             return;
         }
         // On a small volume, the limit stays low even though throttling works. The tolerance must not grow with every
         // period there.
         let is_futile = self.accepted.is_none() || 2 * period.late_commits > period.commits;
-        if is_futile && period.used_bytes < FUTILE_LIMIT * period.elapsed.as_secs_f64() {
+        if is_futile && period.used_bytes < INEFFECTIVE_RATE * period.elapsed.as_secs_f64() {
             let accept = |latency| AcceptedLatency { latency, until: now + BASE_PERIOD, unneeded: Duration::ZERO };
             self.accepted = period.latency.checked_div(period.commits).map(accept);
         }
@@ -281,7 +281,7 @@ impl IoBudget {
             };
         }
         let (limit, lowered) = self.limit?;
-        let factor: f64 = if now < lowered + CAUTIOUS_FOR { 1.05 } else { 1.25 };
+        let factor: f64 = if now < lowered + SLOW_RAMP_PERIOD { 1.05 } else { 1.25 };
         let raised = (limit + MB) * factor.powf(elapsed.div_duration_f64(INTERVAL));
         (raised < LIMIT_MAX).then_some((raised, lowered))
     }

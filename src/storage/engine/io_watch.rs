@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use ottla_base::env::Env;
 
 /// The reads, or the writes, that are in progress.
-pub(super) struct IoWatch {
+pub(super) struct IoWatchdog {
     env: Env,
     /// The start time of each operation, oldest first. There is at most one entry per thread.
     begun: Mutex<Vec<Instant>>,
@@ -19,13 +19,13 @@ pub(super) struct IoWatch {
 
 /// One pending operation, which ends when this guard is dropped.
 pub(super) struct PendingIo<'a> {
-    watch: &'a IoWatch,
+    watch: &'a IoWatchdog,
     begun: Instant,
 }
 
-impl IoWatch {
-    pub(super) fn new(env: &Env) -> IoWatch {
-        IoWatch { env: env.clone(), begun: Mutex::default(), is_stalled: AtomicBool::new(false) }
+impl IoWatchdog {
+    pub(super) fn new(env: &Env) -> IoWatchdog {
+        IoWatchdog { env: env.clone(), begun: Mutex::default(), is_stalled: AtomicBool::new(false) }
     }
 
     pub(super) fn env(&self) -> &Env {

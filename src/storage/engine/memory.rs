@@ -23,7 +23,7 @@ use ottla_base::env::Env;
 /// The unit that a disk writes atomically.
 const SECTOR: usize = 512;
 /// How often a hung write checks whether the disk has recovered.
-const HUNG_PAUSE: Duration = Duration::from_millis(50);
+const HUNG_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 type Inode = u64;
 
@@ -82,7 +82,7 @@ struct MemoryFile {
 }
 
 /// The next number of a seeded sequence (SplitMix64).
-fn draw(seed: &mut u64) -> u64 {
+fn next_random(seed: &mut u64) -> u64 {
     *seed = seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let mixed = (*seed ^ (*seed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -204,8 +204,8 @@ impl MemoryDisk {
     /// Like [`MemoryDisk::crash`], but a random subset of the sectors and names in the remaining changes also survives,
     /// chosen by `seed`.
     pub fn tear(&self, kept: usize, mut seed: u64) {
-        let share = draw(&mut seed) % 10;
-        self.cut_power(kept, || draw(&mut seed) % 10 < share);
+        let share = next_random(&mut seed) % 10;
+        self.cut_power(kept, || next_random(&mut seed) % 10 < share);
     }
 
     fn cut_power(&self, kept: usize, mut survives: impl FnMut() -> bool) {
@@ -256,7 +256,7 @@ impl MemoryDisk {
     /// Waits for the simulated duration of one write or sync.
     pub(super) async fn pause(&self, env: &Env) {
         while DiskFaults(self).is_hung() {
-            env.sleep(HUNG_PAUSE).await;
+            env.sleep(HUNG_POLL_INTERVAL).await;
         }
         let most = self.0.lock().delay_max.as_micros() as u64;
         if most > 0 {
@@ -281,8 +281,9 @@ impl DiskFaults<'_> {
         let files = state.visible.names.iter().filter(|(path, _)| chosen(path));
         let files: Vec<_> =
             files.map(|(path, inode)| (path.clone(), *inode, state.visible.bytes_of(*inode).len())).collect();
-        let mut at = draw(&mut seed).checked_rem(files.iter().map(|(.., length)| *length as u64).sum())? as usize;
-        let bit = 1 << (draw(&mut seed) % 8);
+        let mut at =
+            next_random(&mut seed).checked_rem(files.iter().map(|(.., length)| *length as u64).sum())? as usize;
+        let bit = 1 << (next_random(&mut seed) % 8);
         let (path, inode, _) =
             files.into_iter().find(|(.., length)| at.checked_sub(*length).map(|rest| at = rest).is_none())?;
         for contents in [&mut state.visible, &mut state.durable] {
@@ -368,7 +369,7 @@ impl DiskFile for MemoryFile {
         state.reads += 1;
         if count > 0 && state.reads.is_multiple_of(state.flip_every) {
             let mut seed = state.reads;
-            buffer[draw(&mut seed) as usize % count] ^= 1 << (draw(&mut seed) % 8);
+            buffer[next_random(&mut seed) as usize % count] ^= 1 << (next_random(&mut seed) % 8);
         }
         Ok(count)
     }

@@ -93,23 +93,23 @@ use disk::{KernelDisk, OpenMode};
 use io_budget::PerClass;
 use maintenance::purging::Purge;
 use maintenance::schedule::StorageMaintenance;
-use maintenance::work::{BURST_END, Work};
+use maintenance::work::{BURST_END, MaintenanceContext};
 use ottla_base::env::Env;
 use ottla_base::ids::{TopicId, WallMillis};
-use ottla_metrics::HistogramReading;
+use ottla_metrics::HistogramSnapshot;
 use rocks::RocksRows;
 use scrubbing::Scrubber;
-use store::{Medium, Store};
-use value_format::{SEALED_FOLDER, VALUES_FOLDER};
+use store::{StorageBackend, Store};
+use value_format::{SEALED_DIR, VALUES_DIR};
 use write_queue::WriteQueue;
 use writers::WriterTask;
 
 pub use damaged_files::DamageCounts;
-pub use frozen::{Batch, Frozen, FrozenStore, Row};
-pub use groups::examine_values;
+pub use frozen::{Batch, ReadOnlyEngine, ReadOnlyMetaStore, Row};
+pub use groups::check_value_files;
 pub(crate) use inspection::StoredBatch;
 pub use io_budget::IoClass;
-pub use maintenance::rules::{Lifetime, Lifetimes, MaintenanceRules, StorageFigures};
+pub use maintenance::rules::{Lifetime, Lifetimes, MaintenanceRules, StorageStats};
 pub use memory::{DiskFaults, MemoryDisk};
 #[doc(hidden)]
 pub use options::Arrangement;
@@ -134,7 +134,7 @@ struct EngineState {
     maintenance: tokio::sync::Mutex<StorageMaintenance>,
     scrubber: Mutex<Scrubber>,
     /// The statistics that storage maintenance collects.
-    figures: Mutex<StorageFigures>,
+    figures: Mutex<StorageStats>,
     unsorted_bytes: AtomicU64,
     log_keys: Arc<LogKeys>,
 }
@@ -155,10 +155,10 @@ impl Engine {
     /// Opens or creates the files in `directory` and starts its write queue.
     pub fn open(env: &Env, directory: &Path, options: &EngineOptions) -> Result<Engine, StorageFailure> {
         let rows = Box::new(RocksRows::open(&directory.join("rows"))?);
-        for folder in [VALUES_FOLDER, SEALED_FOLDER].map(|name| directory.join(name)).iter().filter(|f| !f.exists()) {
+        for folder in [VALUES_DIR, SEALED_DIR].map(|name| directory.join(name)).iter().filter(|f| !f.exists()) {
             create_durably(folder).map_err(|error| StorageFailure(format!("{}: {error}", folder.display())))?;
         }
-        let medium = Medium { disk: Arc::new(KernelDisk), rows, folder: directory, has_threads: true };
+        let medium = StorageBackend { disk: Arc::new(KernelDisk), rows, folder: directory, has_threads: true };
         let engine = Engine::over(env, medium, options)?;
         writers::start_thread(env, engine.0.write_queue.clone(), engine.0.store.clone())
             .map_err(|failure| StorageFailure(format!("cannot start the writer thread: {failure}")))?;
@@ -168,7 +168,8 @@ impl Engine {
     /// Opens the engine on a simulated disk. Its write queue runs as a task of `env`.
     pub fn on_disk(env: &Env, disk: &MemoryDisk, options: &EngineOptions) -> Result<Engine, StorageFailure> {
         let (files, rows) = disk.mount();
-        let medium = Medium { disk: Arc::new(files), rows: Box::new(rows), folder: Path::new(""), has_threads: false };
+        let medium =
+            StorageBackend { disk: Arc::new(files), rows: Box::new(rows), folder: Path::new(""), has_threads: false };
         let engine = Engine::over(env, medium, options)?;
         let write_queue = engine.0.write_queue.clone();
         let store = engine.0.store.clone();
@@ -181,11 +182,11 @@ impl Engine {
         Engine::on_disk(env, disk, options).expect("a simulated disk without damage")
     }
 
-    fn over(env: &Env, medium: Medium<'_>, options: &EngineOptions) -> Result<Engine, StorageFailure> {
+    fn over(env: &Env, medium: StorageBackend<'_>, options: &EngineOptions) -> Result<Engine, StorageFailure> {
         let has_threads = medium.has_threads;
         let store = Arc::new(Store::open(env, medium, options)?);
         let is_converting = !store.first_sealing.lock().is_converted;
-        let figures = StorageFigures { is_converting, ..StorageFigures::default() };
+        let figures = StorageStats { is_converting, ..StorageStats::default() };
         let write_queue = Arc::new(WriteQueue::new(env.memory().shares().write_queue_bytes));
         let env = env.clone();
         let figures = Mutex::new(figures);
@@ -260,7 +261,7 @@ impl Engine {
     }
 
     /// How long the group commits took.
-    pub fn commit_times(&self) -> HistogramReading {
+    pub fn commit_times(&self) -> HistogramSnapshot {
         self.0.write_queue.commit_times.read()
     }
 
@@ -359,8 +360,15 @@ impl Engine {
             store.maintenance.finish();
             return Ok(false);
         }
-        let mut work =
-            Work { env, write_queue, store, rules, figures, has_thread: *has_threads, class: IoClass::Reclaim };
+        let mut work = MaintenanceContext {
+            env,
+            write_queue,
+            store,
+            rules,
+            figures,
+            has_thread: *has_threads,
+            class: IoClass::Reclaim,
+        };
         figures.lock().is_running = true;
         store.maintenance.begin();
         let outcome = maintenance.run(&mut work, &self.0.unsorted_bytes).await;
@@ -375,7 +383,7 @@ impl Engine {
 
     /// Runs storage maintenance until no work is due, and returns whether there was any. Blocking. It does nothing on a
     /// simulated disk, whose write queue may be a task on this thread.
-    pub(crate) fn keep_up_blocking(&self, rules: &MaintenanceRules) -> Result<bool, StorageFailure> {
+    pub(crate) fn maintain_blocking(&self, rules: &MaintenanceRules) -> Result<bool, StorageFailure> {
         let mut has_worked = false;
         while self.0.has_threads && block_on(self.run_maintenance(rules))? {
             has_worked = true;
@@ -387,7 +395,7 @@ impl Engine {
     /// batches of files that are at least one tenth dead are rewritten, at most `bytes_max` bytes at a time. Blocking.
     pub fn reclaim(&self, bytes_max: u64) -> Result<(), StorageFailure> {
         let rules = MaintenanceRules { room_bytes: bytes_max, is_short_of_space: true, ..MaintenanceRules::default() };
-        self.keep_up_blocking(&rules).map(drop)
+        self.maintain_blocking(&rules).map(drop)
     }
 
     /// Waits until the batches that have been deleted or replaced so far, in these topics or in any deleted log, are
@@ -412,7 +420,7 @@ impl Engine {
         Ok(())
     }
 
-    pub fn figures(&self) -> StorageFigures {
+    pub fn figures(&self) -> StorageStats {
         let store = &self.0.store;
         let appended_bytes = store.appended_bytes();
         let value_log_bytes = store.values.disk_bytes();
@@ -421,7 +429,7 @@ impl Engine {
         let counted = *self.0.figures.lock();
         // A range tombstone is pending work that the next run starts with.
         let is_running = counted.is_running || !store.range_tombstones.lock().is_empty();
-        StorageFigures { appended_bytes, value_log_bytes, index_bytes, unsealed_bytes, is_running, ..counted }
+        StorageStats { appended_bytes, value_log_bytes, index_bytes, unsealed_bytes, is_running, ..counted }
     }
 
     /// Returns the differences between the engine's counters and a full scan of its rows. Blocking.
@@ -435,7 +443,7 @@ impl Engine {
     /// Copies all completed writes to the directory `to`, while writes continue. Blocking.
     pub fn back_up(&self, to: &Path) -> Result<(), StorageFailure> {
         let growing = link_snapshot(&[(self, to.to_owned())])?;
-        growing.iter().try_for_each(FilePrefix::replace_by_copy).map_err(write::io_failed("backup"))
+        growing.iter().try_for_each(FilePrefix::replace_by_copy).map_err(write::io_failure("backup"))
     }
 
     /// Commits the queued writes and stops the write queue. With `wait`, blocks until all background work has stopped.
@@ -459,7 +467,7 @@ pub(super) mod tests;
 pub struct EngineLayout<'a>(pub &'a Engine);
 
 #[derive(Clone, Copy, Default, Debug)]
-pub struct LayoutFigures {
+pub struct LayoutStats {
     /// Bytes of batches that were sealed in place for lack of bandwidth.
     pub unsorted_bytes: u64,
     /// Bytes of batches that are held in memory for sorting.
@@ -485,7 +493,7 @@ impl EngineLayout<'_> {
     }
 
     /// Records that a consumer has read `bytes` of `log` from the tail cache.
-    pub fn note_tail_read(self, log: LogNumber, bytes: u64) {
+    pub fn record_tail_read(self, log: LogNumber, bytes: u64) {
         self.0.0.store.tail_reads.add(log, bytes);
     }
 
@@ -501,12 +509,12 @@ impl EngineLayout<'_> {
 
     /// Acts as if sorting had just fallen behind. Intended for simulated disks, which have no bandwidth limit.
     pub fn assume_saturated(self) {
-        self.0.0.store.capacity.lock().note_behind(self.0.0.env.now(), Default::default());
+        self.0.0.store.capacity.lock().record_lagging(self.0.0.env.now(), Default::default());
     }
 
-    pub fn figures(self) -> LayoutFigures {
+    pub fn figures(self) -> LayoutStats {
         let store = &self.0.0.store;
         let unsorted_bytes = self.0.0.unsorted_bytes.load(Ordering::Relaxed);
-        LayoutFigures { unsorted_bytes, held_bytes: store.held.bytes(), waited: store.files.scheduler().waited() }
+        LayoutStats { unsorted_bytes, held_bytes: store.held.bytes(), waited: store.files.scheduler().waited() }
     }
 }

@@ -16,15 +16,15 @@ use foldhash::fast::RandomState;
 
 use super::batch_rows::{BatchFrame, BatchRow, id_of, log_of_id};
 use super::row_changes::{RowChange, RowChanges};
-use super::value_format::{Position, ValuePlace};
+use super::value_format::{Position, ValueLocation};
 use super::values::NewValue;
 use super::write::{Op, Write};
 use crate::keys::{self, Family, Key};
 
 /// The buffer is applied once it holds this many batch rows, or this many bytes of state rows. That bounds the stall
 /// for the writer or reader that applies it.
-const WAITING_BATCHES_MAX: usize = 1024;
-const WAITING_BYTES_MAX: usize = 1 << 20;
+const PENDING_BATCHES_MAX: usize = 1024;
+const PENDING_BYTES_MAX: usize = 1 << 20;
 
 /// The rows of the batches of a commit, in the order of its operations.
 pub(super) type NewBatchRows = Vec<(Key, BatchRow)>;
@@ -54,12 +54,12 @@ impl PendingRows {
 
     /// True if the buffer must be applied.
     pub(super) fn is_full(&self) -> bool {
-        self.batches.len() >= WAITING_BATCHES_MAX || self.bytes >= WAITING_BYTES_MAX
+        self.batches.len() >= PENDING_BATCHES_MAX || self.bytes >= PENDING_BYTES_MAX
     }
 
     /// True if the buffer is worth applying while the write queue is idle.
     pub(super) fn is_worth_applying(&self) -> bool {
-        self.batches.len() >= WAITING_BATCHES_MAX / 4
+        self.batches.len() >= PENDING_BATCHES_MAX / 4
     }
 
     /// True if the buffer is empty.
@@ -115,7 +115,7 @@ pub(super) fn compose(position: Position, writes: &[Write]) -> (Vec<NewValue>, V
     let mut values = Vec::with_capacity(sorted.len());
     let mut at = position.first_value();
     for (index, (key, value)) in sorted {
-        let place = ValuePlace { file: position.file, at, length: value.bytes.len() as u32 };
+        let place = ValueLocation { file: position.file, at, length: value.bytes.len() as u32 };
         batches[index] = (key, BatchRow::At(place, BatchFrame::of(id_of(key.as_slice()), &value.bytes)));
         at = place.end();
         values.push(value);

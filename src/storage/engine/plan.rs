@@ -6,9 +6,9 @@ use std::ops::Range;
 use super::batch_rows::{BatchId, BatchRow, key_of};
 use super::block_rows::{last_block, visit_blocks};
 use super::blocks::SealedBlock;
-use super::range_tombstones::{outside, stored_tombstones};
+use super::range_tombstones::{stored_tombstones, uncovered_ranges};
 use super::rows::{RowView, visit_decoded};
-use super::value_format::ValuePlace;
+use super::value_format::ValueLocation;
 use super::write::StorageFailure;
 use crate::keys::Family;
 use ottla_base::ids::WallMillis;
@@ -31,7 +31,7 @@ impl BatchSource {
         }
     }
 
-    pub(super) fn place(&self) -> Option<ValuePlace> {
+    pub(super) fn place(&self) -> Option<ValueLocation> {
         match self {
             BatchSource::Batch(_, row) => row.place(),
             BatchSource::Block(block) => Some(block.place),
@@ -57,7 +57,7 @@ pub(super) struct PlanLimits {
     /// The plan ends before a batch that has its own row and is smaller than this.
     pub row_bytes_min: u64,
     /// Bytes of additional blocks that serve only as a read-ahead hint: batches between them may be missing.
-    pub ahead_bytes: u64,
+    pub read_ahead_bytes: u64,
     /// Batches and blocks whose timestamps are known to be all below this are omitted.
     pub since: WallMillis,
 }
@@ -65,7 +65,13 @@ pub(super) struct PlanLimits {
 impl PlanLimits {
     /// Limits for about `bytes` of batches of any kind.
     pub(super) const fn of(bytes: u64) -> PlanLimits {
-        PlanLimits { row_bytes: bytes, block_bytes: bytes, row_bytes_min: 0, ahead_bytes: 0, since: WallMillis::MIN }
+        PlanLimits {
+            row_bytes: bytes,
+            block_bytes: bytes,
+            row_bytes_min: 0,
+            read_ahead_bytes: 0,
+            since: WallMillis::MIN,
+        }
     }
 }
 
@@ -81,7 +87,7 @@ pub(super) fn plan(view: &dyn RowView, ids: Range<BatchId>, limits: PlanLimits) 
     let mut bytes = 0;
     let mut end = ids.end;
     visit_blocks(view, &ids, |block| {
-        if bytes >= limits.block_bytes.saturating_add(limits.ahead_bytes) || blocks.len() == BLOCKS_MAX {
+        if bytes >= limits.block_bytes.saturating_add(limits.read_ahead_bytes) || blocks.len() == BLOCKS_MAX {
             end = block.ids.start;
             return false;
         }
@@ -116,7 +122,7 @@ pub(super) fn plan(view: &dyn RowView, ids: Range<BatchId>, limits: PlanLimits) 
     )?;
     if !blocks.is_empty() {
         for block in blocks {
-            let parts = outside(block.ids.start.max(ids.start)..block.ids.end.min(end), &range_tombstones);
+            let parts = uncovered_ranges(block.ids.start.max(ids.start)..block.ids.end.min(end), &range_tombstones);
             located.extend(parts.into_iter().map(|ids| BatchSource::Block(SealedBlock { ids, ..block.clone() })));
         }
         located.sort_by_key(|located| located.ids().start);
@@ -185,7 +191,7 @@ pub(super) fn floor(view: &dyn RowView, mut ids: Range<BatchId>) -> Result<Optio
         let Some(block) = block.filter(|_| row.is_none()) else { return Ok(row.or(found)) };
         let searched = from..block.ids.end.min(ids.end);
         let range_tombstones = stored_tombstones(view, &(from..ids.end))?;
-        let parts = outside(searched, &range_tombstones);
+        let parts = uncovered_ranges(searched, &range_tombstones);
         // A part may hold no batch, unless it contains the first or the last batch of its block.
         if parts.iter().any(|part| part.contains(&block.first) || part.contains(&block.last)) {
             return Ok(Some(from));
@@ -216,7 +222,8 @@ mod tests {
     #[test]
     fn more_blocks_than_fit_into_a_plan_are_all_located() {
         let ids = id_in(1, 0)..id_in(1, 2 * BLOCKS_MAX as u64 + 1);
-        let row = |id| match SealedBlock::of(id, ValuePlace { file: 1, at: 0, length: 1 }, BatchFrame::UNKNOWN).put() {
+        let row = |id| match SealedBlock::of(id, ValueLocation { file: 1, at: 0, length: 1 }, BatchFrame::UNKNOWN).put()
+        {
             Op::Put(family, key, row) => ((family, key), row),
             _ => panic!("a put"),
         };

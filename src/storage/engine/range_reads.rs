@@ -14,14 +14,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::batch_reads::AHEAD_BYTES;
+use super::batch_reads::READ_AHEAD_BYTES;
 use super::batch_rows::{BatchFrame, BatchRow, id_in};
 use super::blocks::{BLOCK_BYTES_MAX, SealedBlock};
 use super::cached_file::CachedFile;
 use super::plan::{self, BatchSource, PlanLimits, ReadPlan};
 use super::reads;
 use super::store::Store;
-use super::value_format::ValuePlace;
+use super::value_format::ValueLocation;
 use super::verifications::{BlockVerification, VALID_MAX, verbatim_summary};
 use super::watched_file::ReadWatch;
 use crate::keys::LogNumber;
@@ -34,7 +34,7 @@ use ottla_records::{BatchHeader, BatchSummary, checksum, gaps, layout};
 const RANGE_BYTES_MIN: u64 = 32 << 10;
 /// A range that has waited longer than this is read again if its verification may have been invalidated in the
 /// meantime.
-const FRESH_FOR: Duration = Duration::from_secs(1);
+const REVERIFY_AFTER: Duration = Duration::from_secs(1);
 
 thread_local! {
     /// The bytes that are being verified.
@@ -65,7 +65,7 @@ pub(crate) struct RangeRead {
 /// revokes it.
 struct FileRange {
     file: Weak<CachedFile>,
-    block: ValuePlace,
+    block: ValueLocation,
     at: u64,
     valid_until: Instant,
     /// The time when the read found this range, and the file's miss count at that time.
@@ -82,7 +82,8 @@ impl RangeRead {
         }
         let (blocks, count) = self.locate(store)?;
         let places: Vec<_> = blocks.iter().map(|block| block.place).collect();
-        let files: Vec<_> = places[..count].iter().map_while(|place| store.files.get_for_sending(place.file)).collect();
+        let files: Vec<_> =
+            places[..count].iter().map_while(|place| store.files.open_for_sending(place.file)).collect();
         let next = &places[count..count + self.count_fitting(&blocks[count..])];
         if files.len() == count
             && let Some(read) = store.direct_reads.read(&store.files, &places[..count], next)
@@ -133,8 +134,8 @@ impl RangeRead {
         let count = self.count_fitting(&blocks).max(1);
         let bytes: u64 = blocks.get(..count)?.iter().map(|block| u64::from(block.place.length)).sum();
         // A response that ends before a small batch must still be worth its round trip.
-        let is_short = count == blocks.len() && !is_complete && bytes < (self.bytes_max / 2).min(AHEAD_BYTES);
-        blocks.truncate(count + count.max((AHEAD_BYTES / BLOCK_BYTES_MAX) as usize));
+        let is_short = count == blocks.len() && !is_complete && bytes < (self.bytes_max / 2).min(READ_AHEAD_BYTES);
+        blocks.truncate(count + count.max((READ_AHEAD_BYTES / BLOCK_BYTES_MAX) as usize));
         (bytes >= count as u64 * RANGE_BYTES_MIN && !is_short).then_some((blocks, count))
     }
 
@@ -148,14 +149,14 @@ impl RangeRead {
         let at = id_in(self.log, self.offsets.start as u64);
         let end = id_in(self.log, self.offsets.end as u64);
         let known = store.known_blocks.lock();
-        if let Some(plan) = known.plan(at..end, self.bytes_max + AHEAD_BYTES) {
+        if let Some(plan) = known.plan(at..end, self.bytes_max + READ_AHEAD_BYTES) {
             return Some(plan);
         }
         let generation = known.generation;
         drop(known);
         let limits = PlanLimits {
             row_bytes_min: RANGE_BYTES_MIN,
-            block_bytes: self.bytes_max + 5 * AHEAD_BYTES,
+            block_bytes: self.bytes_max + 5 * READ_AHEAD_BYTES,
             ..PlanLimits::of(self.bytes_max)
         };
         let _pending = store.files.reading().begin();
@@ -173,7 +174,7 @@ impl RangeRead {
             && found.summary.base_offset >= self.offsets.start
             && u64::from(block.place.length) <= self.bytes_max;
         // One page is enough here: all of the block's pages are checked when it is sent.
-        (is_valid && is_wanted && file.has_middle_of(block.place)).then_some(found)
+        (is_valid && is_wanted && file.is_middle_cached(block.place)).then_some(found)
     }
 
     /// Verifies the requested batches of a block. Returns the position where they begin.
@@ -189,7 +190,7 @@ impl RangeRead {
             self.verify_block(block, bytes)
         });
         if found.is_none() && store.files.watch().verifications.lock().find(block.place).is_some() {
-            file.distrust(block.place.at..u64::MAX);
+            file.invalidate_range(block.place.at..u64::MAX);
         }
         let (skipped, summary) = found?;
         if summary.bytes == block.place.length {
@@ -253,7 +254,8 @@ impl VerifiedRange for FileRange {
     fn transfer(&self, part: Range<usize>, transfer: &mut FileTransfer<'_>) -> Option<io::Result<usize>> {
         let now = self.watch.pending.env().now();
         let file = self.file.upgrade()?;
-        let may_be_reloaded = now >= self.found.0 + FRESH_FOR && file.misses.load(Ordering::Relaxed) != self.found.1;
+        let may_be_reloaded =
+            now >= self.found.0 + REVERIFY_AFTER && file.misses.load(Ordering::Relaxed) != self.found.1;
         if now >= self.valid_until || (may_be_reloaded && self.watch.verifications.lock().find(self.block).is_none()) {
             return None;
         }

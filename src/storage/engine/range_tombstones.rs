@@ -98,7 +98,7 @@ impl RangeTombstones {
     fn remove(&mut self, ids: &Range<BatchId>, ops: &mut Vec<Op>) {
         for tombstone in self.overlapping(ids) {
             self.delete(&tombstone, ops);
-            outside(tombstone, std::slice::from_ref(ids)).into_iter().for_each(|rest| self.put(rest, ops));
+            uncovered_ranges(tombstone, std::slice::from_ref(ids)).into_iter().for_each(|rest| self.put(rest, ops));
         }
     }
 
@@ -106,7 +106,7 @@ impl RangeTombstones {
     /// replace the other rows.
     fn delete_rows(&self, ids: Range<BatchId>, ops: &mut Vec<Op>) {
         let range_tombstones = if sabotage::on(sabotage::SealedOverCut) { Vec::new() } else { self.overlapping(&ids) };
-        ops.extend(outside(ids, &range_tombstones).into_iter().map(|ids| match ids.end - ids.start {
+        ops.extend(uncovered_ranges(ids, &range_tombstones).into_iter().map(|ids| match ids.end - ids.start {
             1 => Op::Delete(Family::Batches, key_of(ids.start)),
             _ => Op::DeleteRange(Family::Batches, key_of(ids.start), key_of(ids.end)),
         }));
@@ -116,17 +116,17 @@ impl RangeTombstones {
         self.0.insert(tombstone.end, tombstone.start);
         if !sabotage::on(sabotage::CutNotStored) {
             let start = Bytes::copy_from_slice(key_of(tombstone.start).as_slice());
-            ops.push(Op::Put(Family::Blocks, key_of_tombstone(&tombstone), start));
+            ops.push(Op::Put(Family::Blocks, tombstone_key(&tombstone), start));
         }
     }
 
     fn delete(&mut self, tombstone: &Range<BatchId>, ops: &mut Vec<Op>) {
         self.0.remove(&tombstone.end);
-        ops.push(Op::Delete(Family::Blocks, key_of_tombstone(tombstone)));
+        ops.push(Op::Delete(Family::Blocks, tombstone_key(tombstone)));
     }
 }
 
-fn key_of_tombstone(tombstone: &Range<BatchId>) -> Key {
+fn tombstone_key(tombstone: &Range<BatchId>) -> Key {
     tagged_key(
         if tombstone.end > end_of_log(tombstone.start) { WIDE_TOMBSTONE_ROW } else { TOMBSTONE_ROW },
         tombstone.end,
@@ -152,7 +152,7 @@ pub(super) fn stored_tombstones(
 }
 
 /// The parts of `ids` that none of the ordered `range_tombstones` covers.
-pub(super) fn outside(mut ids: Range<BatchId>, range_tombstones: &[Range<BatchId>]) -> Vec<Range<BatchId>> {
+pub(super) fn uncovered_ranges(mut ids: Range<BatchId>, range_tombstones: &[Range<BatchId>]) -> Vec<Range<BatchId>> {
     let mut parts = Vec::new();
     let first = range_tombstones.partition_point(|tombstone| tombstone.end <= ids.start);
     let end = ids.end;

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use super::blocks::BLOCK_BYTES_MAX;
 use super::files::DataFiles;
 use super::io_budget::IoClass;
-use super::value_format::ValuePlace;
+use super::value_format::ValueLocation;
 use super::volume::BLOCK;
 
 /// Locations separated by at most this many bytes are combined into one request to the device.
@@ -21,7 +21,7 @@ pub(super) const GAP_MAX: u64 = 32 << 10;
 const SEQUENTIAL_BYTES_MIN: u64 = 1 << 20;
 
 /// Prefetches for a read of the first `count` of `places`. The others are likely to be read next.
-pub(super) fn prefetch(files: &DataFiles, places: &[ValuePlace], mut count: usize) -> io::Result<()> {
+pub(super) fn prefetch(files: &DataFiles, places: &[ValueLocation], mut count: usize) -> io::Result<()> {
     let is_foreground = matches!(IoClass::of_thread(), IoClass::Immediate | IoClass::Consumer);
     let mut is_sequential = false;
     for (run, range) in runs(places, GAP_MAX, u64::MAX) {
@@ -37,7 +37,7 @@ pub(super) fn prefetch(files: &DataFiles, places: &[ValuePlace], mut count: usiz
 }
 
 /// Reads `places` in their order; `None` for a file that does not exist.
-pub(super) fn read(files: &DataFiles, places: &[ValuePlace]) -> io::Result<Vec<Option<Bytes>>> {
+pub(super) fn read(files: &DataFiles, places: &[ValueLocation]) -> io::Result<Vec<Option<Bytes>>> {
     let mut found = Vec::with_capacity(places.len());
     for (run, range) in runs(places, BLOCK as u64, BLOCK_BYTES_MAX) {
         let Some(file) = files.get(run[0].file)? else {
@@ -58,20 +58,20 @@ pub(super) fn read(files: &DataFiles, places: &[ValuePlace]) -> io::Result<Vec<O
 }
 
 /// True if `next` lies at most `gap` bytes after `last`.
-pub(super) fn is_near(last: &ValuePlace, next: &ValuePlace, gap: u64) -> bool {
+pub(super) fn is_near(last: &ValueLocation, next: &ValueLocation, gap: u64) -> bool {
     last.file == next.file && (last.end()..=last.end() + gap).contains(&next.at)
 }
 
 /// Splits `places` into runs of nearby locations. A run spans at most `bytes_max`, unless it consists of a single
 /// location.
 pub(super) fn runs(
-    mut places: &[ValuePlace],
+    mut places: &[ValueLocation],
     gap: u64,
     bytes_max: u64,
-) -> impl Iterator<Item = (&[ValuePlace], Range<u64>)> {
+) -> impl Iterator<Item = (&[ValueLocation], Range<u64>)> {
     std::iter::from_fn(move || {
         let start = places.first()?.at;
-        let joins = |pair: &&[ValuePlace]| is_near(&pair[0], &pair[1], gap) && pair[1].end() - start <= bytes_max;
+        let joins = |pair: &&[ValueLocation]| is_near(&pair[0], &pair[1], gap) && pair[1].end() - start <= bytes_max;
         let (run, rest) = places.split_at(1 + places.windows(2).take_while(joins).count());
         places = rest;
         Some((run, start..run[run.len() - 1].end()))

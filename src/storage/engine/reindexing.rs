@@ -18,13 +18,13 @@ use super::blocks::SealedBlock;
 use super::catalog::{self, FileRow, Sealing};
 use super::disk::OpenMode;
 use super::groups::StoredFile;
-use super::range_tombstones::outside;
+use super::range_tombstones::uncovered_ranges;
 use super::row_changes::{self, RowChange};
 use super::rows::{RowView, visit_decoded};
 use super::sealed_file::read_table;
 use super::store::Store;
-use super::value_format::{FileNumber, SEALED, folder_of};
-use super::write::{StorageFailure, Write, io_failed};
+use super::value_format::{FileNumber, SEALED, directory_of};
+use super::write::{StorageFailure, Write, io_failure};
 use crate::keys::Family;
 
 /// Non-overlapping ranges of batches, as a map from start to end.
@@ -33,7 +33,7 @@ struct Coverage(BTreeMap<BatchId, BatchId>);
 
 /// The usage of each file according to the rows.
 #[derive(Default)]
-struct FileUse {
+struct FileUsage {
     /// The live bytes of the blocks that have survived.
     live: BTreeMap<FileNumber, u64>,
     restored: BTreeMap<FileNumber, Vec<SealedBlock>>,
@@ -50,15 +50,15 @@ impl Coverage {
         let earlier = self.0.range(..ids.end).rev().take_while(|(_, end)| **end > ids.start);
         let mut overlapping: Vec<_> = earlier.map(|(start, end)| *start..*end).collect();
         overlapping.reverse();
-        let parts = outside(ids, &overlapping);
+        let parts = uncovered_ranges(ids, &overlapping);
         parts.iter().for_each(|part| _ = self.0.insert(part.start, part.end));
         parts
     }
 }
 
-impl FileUse {
-    fn read(view: &dyn RowView, gaps: &[Range<BatchId>]) -> Result<FileUse, StorageFailure> {
-        let mut found = FileUse::default();
+impl FileUsage {
+    fn read(view: &dyn RowView, gaps: &[Range<BatchId>]) -> Result<FileUsage, StorageFailure> {
+        let mut found = FileUsage::default();
         visit_block_rows(view, &(0..ID_END), &mut |row| {
             within(&row.ids(), gaps).into_iter().for_each(|ids| _ = found.covered.add(ids));
             *found.live.entry(row.file()).or_default() += row.live_bytes();
@@ -86,18 +86,18 @@ pub(super) fn restore_rows(
     of_blocks: &[Range<BatchId>],
     of_batches: &[Range<BatchId>],
 ) -> Result<(Write, Sealing), StorageFailure> {
-    let mut found = FileUse::read(&*store.view()?, &[of_blocks, of_batches].concat())?;
+    let mut found = FileUsage::read(&*store.view()?, &[of_blocks, of_batches].concat())?;
     let mut write = Write::new();
-    let listed = store.files.list().map_err(io_failed("list the data files"))?;
+    let listed = store.files.list().map_err(io_failure("list the data files"))?;
     let last = store.values.end().file;
-    let holds_blocks = |found: &FileUse, file| found.rows.contains_key(&file) || found.live.contains_key(&file);
+    let holds_blocks = |found: &FileUsage, file| found.rows.contains_key(&file) || found.live.contains_key(&file);
     // Newest first: unsealed batches, then the files with blocks.
     for &file in listed.iter().rev().filter(|file| !of_batches.is_empty() && *file & SEALED == 0) {
         if holds_blocks(&found, file) {
             continue;
         }
         for block in stored_blocks(store, file).into_iter().filter(|it| !within(&it.ids, of_batches).is_empty()) {
-            let opened = store.files.open_directly(file);
+            let opened = store.files.open_direct(file);
             let read =
                 opened.and_then(|it| super::direct::read_exact(&*it, block.place.at, block.place.length as usize));
             if let Some(batch) = read.ok().filter(|_| !found.covered.add(block.ids.clone()).is_empty()) {
@@ -153,7 +153,7 @@ fn stored_blocks(store: &Store, number: FileNumber) -> Vec<SealedBlock> {
             blocks.extend(table.into_iter().flatten().map(|(block, _)| block));
             return Ok(());
         }
-        let file = StoredFile::open(&*files.disk, &folder_of(files.folder(), number), number)?;
+        let file = StoredFile::open(&*files.disk, &directory_of(files.folder(), number), number)?;
         let walked = file.walk(0, true, &mut |_, rows| {
             for change in row_changes::read(rows).unwrap_or_default() {
                 if let RowChange::Put(Family::Batches, key, row) = change
@@ -176,7 +176,7 @@ fn stored_blocks(store: &Store, number: FileNumber) -> Vec<SealedBlock> {
 /// Recomputes the counters and ranges of every file that holds blocks, and of every sealed file, from its blocks.
 fn restore_catalog(
     store: &Store,
-    mut found: FileUse,
+    mut found: FileUsage,
     listed: &[FileNumber],
     write: &mut Write,
 ) -> Result<Sealing, StorageFailure> {
@@ -203,11 +203,11 @@ fn restore_catalog(
         true
     })?;
     for (file, (live, mut blocks)) in changed {
-        let length = || store.files.open_directly(file).and_then(|it| it.length()).unwrap_or(0);
+        let length = || store.files.open_direct(file).and_then(|it| it.length()).unwrap_or(0);
         let old = found.rows.get(&file).copied().unwrap_or_else(|| FileRow { stored: length(), ..FileRow::EMPTY });
         let mut row = FileRow { live, stored: old.stored.max(live), ..old };
         if live < row.stored {
-            row.note_deletion(store.files.env().wall_ms());
+            row.record_deletion(store.files.env().wall_ms());
         }
         blocks.sort_by_key(|block| block.ids.start);
         // The ranges are built from the first and the last batch of each log, and a partial block still lists its

@@ -17,7 +17,7 @@ use rocksdb::{
     WriteOptions,
 };
 
-use super::full::{Failure, Shortage};
+use super::full::{ExhaustedResource, Failure};
 use super::row_changes::RowChange;
 use super::rows::{ChangeList, RowStore, RowView, RowVisitor};
 use super::write::{CORRUPT, StorageFailure};
@@ -87,7 +87,7 @@ fn options_of(family: Family, cache: &Cache) -> Result<Options, StorageFailure> 
 }
 
 /// The name of a family's column family.
-pub(super) fn name_of_family(family: Family) -> &'static str {
+pub(super) fn family_name(family: Family) -> &'static str {
     match family {
         Family::State => "state",
         Family::Batches => "batches",
@@ -114,13 +114,13 @@ struct RocksView<'a> {
 /// `ErrorHandler`, with the `SstFileManager` that every database has).
 pub(super) fn failure(context: &str) -> impl Fn(rocksdb::Error) -> Failure + '_ {
     move |failure| match failure.as_ref().contains("No space left on device") {
-        true => Failure::DiskFull(format!("{context}: {failure}"), Shortage::Space),
+        true => Failure::DiskFull(format!("{context}: {failure}"), ExhaustedResource::Space),
         false => Failure::Final(failed(context)(failure)),
     }
 }
 
 pub(super) fn family_of(rows: &DB, family: Family) -> Result<&ColumnFamily, StorageFailure> {
-    let name = name_of_family(family);
+    let name = family_name(family);
     rows.cf_handle(name).ok_or_else(|| StorageFailure(format!("{CORRUPT} column family {name} is missing")))
 }
 
@@ -133,7 +133,7 @@ impl RocksRows {
         settings.enable_statistics();
         settings.set_statistics_level(StatsLevel::ExceptHistogramOrTimers);
         let cache = Cache::new_lru_cache(16 << 20);
-        let describe = |family| Ok(ColumnFamilyDescriptor::new(name_of_family(family), options_of(family, &cache)?));
+        let describe = |family| Ok(ColumnFamilyDescriptor::new(family_name(family), options_of(family, &cache)?));
         let families = FAMILIES.into_iter().map(describe).collect::<Result<Vec<_>, StorageFailure>>()?;
         rocks_files::check_openable(folder)?;
         let rows = DB::open_cf_descriptors(&settings, folder, families).map_err(failed("open"))?;
@@ -148,13 +148,13 @@ impl RocksRows {
 
     /// Records an error that indicates damage or a failing disk.
     fn checked<T>(&self, outcome: Result<T, rocksdb::Error>) -> Result<T, rocksdb::Error> {
-        outcome.inspect_err(|error| disk_trouble(error.to_string()).into_iter().for_each(|why| self.report(why)))
+        outcome.inspect_err(|error| disk_error_text(error.to_string()).into_iter().for_each(|why| self.report(why)))
     }
 
     /// Records a write error that indicates damage or a failing disk. After such an error in a flush or a compaction,
     /// RocksDB rejects all writes until it is reopened.
     fn checked_write(&self, outcome: Result<(), rocksdb::Error>) -> Result<(), rocksdb::Error> {
-        if let Some(reason) = outcome.as_ref().err().and_then(|error| disk_trouble(error.to_string())) {
+        if let Some(reason) = outcome.as_ref().err().and_then(|error| disk_error_text(error.to_string())) {
             self.is_stopped.store(true, Ordering::Relaxed);
             self.report_damage(reason);
         }
@@ -233,7 +233,7 @@ impl RowStore for RocksRows {
 
     fn check_quota(&self) -> Result<(), Failure> {
         volume::check_quota(self.rows.path())
-            .map_err(|e: io::Error| Failure::DiskFull(format!("flush: {e}"), Shortage::Quota))
+            .map_err(|e: io::Error| Failure::DiskFull(format!("flush: {e}"), ExhaustedResource::Quota))
     }
 
     fn scrub(&self, pace: &dyn Fn(u64) -> bool) {
@@ -332,7 +332,7 @@ pub(super) fn everything() -> ReadOptions {
 }
 
 pub(super) fn open_read_only(folder: &Path, options: &Options) -> Result<DB, StorageFailure> {
-    let families = FAMILIES.map(|family| ColumnFamilyDescriptor::new(name_of_family(family), options.clone()));
+    let families = FAMILIES.map(|family| ColumnFamilyDescriptor::new(family_name(family), options.clone()));
     rocks_files::check_openable(folder)?;
     let opened = DB::open_cf_descriptors_read_only(options, folder, families, false);
     opened.map_err(|failure| StorageFailure(format!("{}: {failure}", folder.display())))
@@ -340,7 +340,7 @@ pub(super) fn open_read_only(folder: &Path, options: &Options) -> Result<DB, Sto
 
 /// Checks the files that `db` uses. A flush or a compaction writes its table under the final name, so an incomplete
 /// table that the manifest does not list is still being written or was interrupted. The next startup deletes it.
-pub(super) fn examine_in_use(db: &DB) -> Result<Vec<Finding>, StorageFailure> {
+pub(super) fn check_live_files(db: &DB) -> Result<Vec<Finding>, StorageFailure> {
     let live = db.live_files().map_err(failed("list tables"))?;
     let is_used = |file: &Path| {
         file.extension().is_none_or(|it| it != "sst") || live.iter().any(|it| file.ends_with(it.name.trim_matches('/')))
@@ -353,12 +353,12 @@ pub(super) fn examine_in_use(db: &DB) -> Result<Vec<Finding>, StorageFailure> {
 /// and would not notice that they are damaged on disk.
 fn find_damage(open: &DB, pace: &dyn Fn(u64) -> bool) -> Option<String> {
     const STEP_BYTES: usize = 256 << 10;
-    if let Some(finding) = examine_in_use(open).ok()?.into_iter().find(|it| it.severity == Severity::Damage) {
+    if let Some(finding) = check_live_files(open).ok()?.into_iter().find(|it| it.severity == Severity::Damage) {
         return Some(finding.to_string());
     }
     let db = match open_read_only(open.path(), &quiet_options()) {
         Ok(db) => db,
-        Err(failure) => return disk_trouble(failure.0),
+        Err(failure) => return disk_error_text(failure.0),
     };
     for family in FAMILIES {
         let mut rows = db.raw_iterator_cf_opt(family_of(&db, family).ok()?, everything());
@@ -372,14 +372,14 @@ fn find_damage(open: &DB, pace: &dyn Fn(u64) -> bool) -> Option<String> {
             rows.next();
         }
         if let Err(error) = rows.status() {
-            return disk_trouble(error.to_string());
+            return disk_error_text(error.to_string());
         }
     }
     None
 }
 
 /// Returns the text of a RocksDB error if it indicates corruption or a failing disk.
-fn disk_trouble(reason: String) -> Option<String> {
+fn disk_error_text(reason: String) -> Option<String> {
     (reason.contains("Corruption:") || reason.contains(IO_ERROR)).then_some(reason)
 }
 

@@ -20,7 +20,7 @@ const RECYCLED_HEADER_BYTES: usize = 11;
 /// Record types 5 to 8, 11 and 131 belong to recycled logs.
 const RECYCLED: [u8; 6] = [5, 6, 7, 8, 11, 131];
 /// The record types of a complete record, or of the first fragment of one.
-const BEGINNINGS: [u8; 4] = [1, 2, 5, 6];
+const START_RECORD_TYPES: [u8; 4] = [1, 2, 5, 6];
 /// The unit that a disk writes atomically.
 const SECTOR_BYTES: usize = 512;
 const MASK_DELTA: u32 = 0xa282_ead8;
@@ -55,8 +55,8 @@ pub(super) fn check_openable(folder: &Path) -> Result<(), StorageFailure> {
     for path in logs.filter(|entry| is_log(&entry.file_name().to_string_lossy())).map(|entry| entry.path()) {
         let bytes = fs::read(&path).unwrap_or_default();
         let is_recycled =
-            |flaw: &Flaw| bytes.get(flaw.at + HEADER_BYTES - 1).is_some_and(|kind| RECYCLED.contains(kind));
-        if let Some(Flaw { at, .. }) = log(&bytes).filter(is_recycled) {
+            |flaw: &WalDefect| bytes.get(flaw.at + HEADER_BYTES - 1).is_some_and(|kind| RECYCLED.contains(kind));
+        if let Some(WalDefect { at, .. }) = log(&bytes).filter(is_recycled) {
             return Err(StorageFailure(format!("{CORRUPT} {}: the record at byte {at} is damaged", path.display())));
         }
     }
@@ -69,12 +69,12 @@ fn is_log(name: &str) -> bool {
 
 /// What is wrong with a log, and where.
 #[derive(Debug, PartialEq, Eq)]
-struct Flaw {
+struct WalDefect {
     at: usize,
     torn: bool,
 }
 
-impl Flaw {
+impl WalDefect {
     fn finding(&self, path: &Path) -> Finding {
         let at = Some(self.at as u64);
         if self.torn {
@@ -93,14 +93,14 @@ impl Flaw {
 }
 
 /// The first damaged or torn record of a log.
-fn log(bytes: &[u8]) -> Option<Flaw> {
+fn log(bytes: &[u8]) -> Option<WalDefect> {
     let mut at = 0;
     while at < bytes.len() {
         let block_end = (at / BLOCK_BYTES + 1) * BLOCK_BYTES;
         if block_end - at < HEADER_BYTES {
             let padding = &bytes[at..block_end.min(bytes.len())];
             if padding.iter().any(|&byte| byte != 0) {
-                return Some(Flaw { at, torn: false });
+                return Some(WalDefect { at, torn: false });
             }
             at = block_end;
             continue;
@@ -112,7 +112,7 @@ fn log(bytes: &[u8]) -> Option<Flaw> {
             None if bytes[at..].iter().all(|&byte| byte == 0) => return None,
             None => {
                 let torn = is_torn(rest, bytes.len() <= block_end) || is_partly_written(bytes, at);
-                return Some(Flaw { at, torn });
+                return Some(WalDefect { at, torn });
             }
         }
     }
@@ -124,7 +124,7 @@ fn record(bytes: &[u8]) -> Option<usize> {
     let header = bytes.get(..HEADER_BYTES)?;
     let length = usize::from(u16::from_le_bytes([header[4], header[5]]));
     let end = header_bytes(header[6]) + length;
-    (header[6] != 0 && is_sound(bytes.get(..end)?)).then_some(end)
+    (header[6] != 0 && is_intact(bytes.get(..end)?)).then_some(end)
 }
 
 fn header_bytes(kind: u8) -> usize {
@@ -132,7 +132,7 @@ fn header_bytes(kind: u8) -> usize {
 }
 
 /// True if the checksum of a complete record is valid. The checksum covers the type byte and everything after it.
-fn is_sound(record: &[u8]) -> bool {
+fn is_intact(record: &[u8]) -> bool {
     let stored = u32::from_le_bytes([record[0], record[1], record[2], record[3]]);
     let unmasked = stored.wrapping_sub(MASK_DELTA).rotate_left(15);
     unmasked == crc32c::crc32c(&record[HEADER_BYTES - 1..])
@@ -146,7 +146,7 @@ fn is_torn(rest: &[u8], is_last_block: bool) -> bool {
     let Some(header) = rest.get(..HEADER_BYTES) else { return true };
     let length = usize::from(u16::from_le_bytes([header[4], header[5]]));
     let ends_early = header_bytes(header[6]) + length > rest.len();
-    ends_early && !was_whole(rest, length)
+    ends_early && !was_complete(rest, length)
 }
 
 /// True if the record at `at` is the last of the log and contains a sector of zeros. A power failure causes that when
@@ -158,7 +158,7 @@ fn is_partly_written(bytes: &[u8], at: usize) -> bool {
         let block_end = ((next / BLOCK_BYTES + 1) * BLOCK_BYTES).min(bytes.len());
         let rest = &bytes[next..block_end];
         let sound = record(rest);
-        if next != at && sound.is_some() && BEGINNINGS.contains(&rest[HEADER_BYTES - 1]) {
+        if next != at && sound.is_some() && START_RECORD_TYPES.contains(&rest[HEADER_BYTES - 1]) {
             return false;
         }
         let claimed = || {
@@ -176,7 +176,7 @@ fn is_partly_written(bytes: &[u8], at: usize) -> bool {
     has_hole
 }
 
-fn was_whole(rest: &[u8], length: usize) -> bool {
+fn was_complete(rest: &[u8], length: usize) -> bool {
     let stored = u32::from_le_bytes([rest[0], rest[1], rest[2], rest[3]]);
     let stored = stored.wrapping_sub(MASK_DELTA).rotate_left(15);
     let mut sum = 0;
@@ -269,7 +269,7 @@ mod tests {
         let whole = bytes.len();
         bytes.extend(record_of(b"second"));
         for length in whole + 1..bytes.len() {
-            assert_eq!(log(&bytes[..length]), Some(Flaw { at: whole, torn: true }), "{length} bytes");
+            assert_eq!(log(&bytes[..length]), Some(WalDefect { at: whole, torn: true }), "{length} bytes");
         }
         bytes.resize(bytes.len() + 100, 0);
         assert_eq!(log(&bytes), None, "space that was allocated ahead");
@@ -281,8 +281,8 @@ mod tests {
         let at = bytes.len();
         bytes.extend(record_of(&[7; 3000]));
         bytes[1024..1536].fill(0);
-        assert_eq!(log(&bytes), Some(Flaw { at, torn: true }));
+        assert_eq!(log(&bytes), Some(WalDefect { at, torn: true }));
         bytes.extend(record_of(b"third"));
-        assert_eq!(log(&bytes), Some(Flaw { at, torn: false }), "a later write was synced after it");
+        assert_eq!(log(&bytes), Some(WalDefect { at, torn: false }), "a later write was synced after it");
     }
 }

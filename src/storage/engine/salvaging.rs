@@ -9,9 +9,9 @@ use super::disk::{Disk, KernelDisk, OpenMode};
 use super::rocks::{FAMILIES, RocksRows};
 use super::row_changes::RowChange;
 use super::rows::{RowStore, RowView};
-use super::value_format::{self, Position, VALUES, VALUES_FOLDER, path_in};
-use super::write::{CORRUPT, Op, StorageFailure, io_failed};
-use crate::index_loss::{KEY_END, KeyGap, key_at, place_of_key};
+use super::value_format::{self, Position, VALUES, VALUES_DIR, path_in};
+use super::write::{CORRUPT, Op, StorageFailure, io_failure};
+use crate::index_loss::{KEY_END, KeyGap, key_at, key_position};
 use crate::keys::{self, Family};
 
 /// The number of rows that are written in one step.
@@ -61,7 +61,7 @@ fn copy_family(view: &dyn RowView, family: Family, rows: &dyn RowStore) -> Resul
             read.len() < STEP_ROWS
         });
         rows.apply(&mut |add| read.iter().for_each(|(key, row)| add(RowChange::Put(family, key, row))))?;
-        next = read.last().map_or(next, |(key, _)| place_of_key(key) + 1);
+        next = read.last().map_or(next, |(key, _)| key_position(key) + 1);
         match outcome {
             Ok(()) if read.len() < STEP_ROWS => break,
             Ok(()) => {}
@@ -95,8 +95,8 @@ fn first_readable(view: &dyn RowView, family: Family, mut failing: u128) -> u128
 /// A position at least `bytes` before the end of the value log, or as far back as possible without a missing file.
 /// Replaying commits that the rows already contain changes nothing.
 fn replay_start(records: &Path, bytes: u64) -> Result<Position, StorageFailure> {
-    let folder = records.join(VALUES_FOLDER);
-    let failed = io_failed("value log");
+    let folder = records.join(VALUES_DIR);
+    let failed = io_failure("value log");
     let mut numbers = value_format::list(&KernelDisk, &folder, VALUES).map_err(&failed)?;
     let mut file = numbers.pop().unwrap_or(0);
     let mut behind = 0;

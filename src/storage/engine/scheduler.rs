@@ -12,7 +12,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::direct::LARGE_PAGE;
+use super::direct::HUGE_PAGE_BYTES;
 use super::disk::DiskFile;
 use super::io_budget::{DiskLoad, IoBudget, IoClass, PerClass, SLICE_BYTES};
 use ottla_base::env::Env;
@@ -38,12 +38,12 @@ pub(super) struct ScheduledFile {
 }
 
 /// Restores a thread's previous I/O class, even after a panic.
-struct OuterClass(IoClass);
+struct IoClassGuard(IoClass);
 
 impl IoClass {
     /// Runs blocking `work`, and assigns this class to the batch reads that it makes from disk.
     pub fn run<T>(self, work: impl FnOnce() -> T) -> T {
-        let _outer = OuterClass(CLASS.replace(self));
+        let _outer = IoClassGuard(CLASS.replace(self));
         work()
     }
 
@@ -52,7 +52,7 @@ impl IoClass {
     }
 }
 
-impl Drop for OuterClass {
+impl Drop for IoClassGuard {
     fn drop(&mut self) {
         CLASS.set(self.0);
     }
@@ -69,9 +69,9 @@ impl IoScheduler {
         self.state.lock().0.note_commit(self.env.now(), bytes, taken);
     }
 
-    /// See [`IoBudget::reclaim_patience`].
-    pub(super) fn set_reclaim_patience(&self, bytes: Option<u64>) {
-        self.state.lock().0.reclaim_patience = bytes;
+    /// See [`IoBudget::reclaim_slack_bytes`].
+    pub(super) fn set_reclaim_slack_bytes(&self, bytes: Option<u64>) {
+        self.state.lock().0.reclaim_slack_bytes = bytes;
     }
 
     pub(super) fn load(&self) -> DiskLoad {
@@ -144,7 +144,7 @@ impl DiskFile for ScheduledFile {
         self.file.write(bytes, at)?;
         // Without a sync, the kernel would write the whole file in one burst.
         let is_sliced = self.scheduler.is_limited(self.class) && self.scheduler.has_producers();
-        let is_due = is_sliced || (at + bytes.len() as u64).is_multiple_of(LARGE_PAGE as u64);
+        let is_due = is_sliced || (at + bytes.len() as u64).is_multiple_of(HUGE_PAGE_BYTES as u64);
         if is_due && self.scheduler.may_block { self.file.sync() } else { Ok(()) }
     }
 

@@ -16,16 +16,16 @@ use super::batch_rows::{BatchRow, ID_END, key_of};
 use super::blocks::SealedBlock;
 use super::catalog::{self, FileRow};
 use super::direct;
-use super::disk::unless_missing;
+use super::disk::ignore_not_found;
 use super::groups::StoredFile;
-use super::inspection::{checked_batches, is_sound_batch};
+use super::inspection::{checked_batches, is_intact_batch};
 use super::io_budget::IoClass;
 use super::rows::visit_decoded;
-use super::sealed_file::examine_blocks;
+use super::sealed_file::verify_sealed_blocks;
 use super::store::Store;
-use super::value_format::{self, FileNumber, SEALED, VALUES, folder_of};
+use super::value_format::{self, FileNumber, SEALED, VALUES, directory_of};
 use super::windowed_file::WindowedFile;
-use super::write::{StorageFailure, io_failed};
+use super::write::{StorageFailure, io_failure};
 use super::write_queue::WriteQueue;
 use crate::keys::Family;
 use ottla_base::pacing::time_at_rate;
@@ -34,10 +34,11 @@ use ottla_base::sabotage::{self, RepairSabotage};
 /// While clients use the disk, the rate is divided by this.
 const BUSY_DIVISOR: f64 = 4.0;
 /// A long pass looks for missing files again after this many files.
-const FILES_PER_CENSUS: usize = 8;
-/// A long pass checks the index again after this interval, but spends at most `1 / INDEX_SHARE` of its time on it.
+const FILES_PER_RESCAN: usize = 8;
+/// A long pass checks the index again after this interval, but spends at most `1 / INDEX_TIME_DIVISOR` of its time on
+/// it.
 const INDEX_INTERVAL: Duration = Duration::from_secs(6 * 3600);
-const INDEX_SHARE: u32 = 10;
+const INDEX_TIME_DIVISOR: u32 = 10;
 /// The number of unsealed rows that are read between two pauses, and the bytes that are charged for each row.
 const STEP_ROWS: usize = 8192;
 const ROW_BYTES: u64 = 48;
@@ -51,7 +52,7 @@ pub(super) struct Scrubber {
 }
 
 /// Limits the rate of one step.
-pub(super) struct ScrubPace {
+pub(super) struct ScrubThrottle {
     pub write_queue: Arc<WriteQueue>,
     pub store: Arc<Store>,
     /// `None` on a simulated disk, where nothing may block.
@@ -62,7 +63,7 @@ pub(super) struct ScrubPace {
 
 impl Scrubber {
     /// Begins a pass, or checks its next file. Returns true if the pass is complete. Blocking.
-    pub(super) fn step(&mut self, pace: &Arc<ScrubPace>) -> Result<bool, StorageFailure> {
+    pub(super) fn step(&mut self, pace: &Arc<ScrubThrottle>) -> Result<bool, StorageFailure> {
         let store = &*pace.store;
         match self.files.pop() {
             None => {
@@ -75,7 +76,7 @@ impl Scrubber {
                 self.files.rotate_left(first as usize);
             }
             Some(file) => {
-                if self.files.len() % FILES_PER_CENSUS == FILES_PER_CENSUS - 1 {
+                if self.files.len() % FILES_PER_RESCAN == FILES_PER_RESCAN - 1 {
                     cataloged_files(store)?;
                 }
                 if self.index_due.is_some_and(|at| store.files.env().now() >= at) {
@@ -87,18 +88,18 @@ impl Scrubber {
         Ok(self.files.is_empty())
     }
 
-    fn check_index(&mut self, pace: &ScrubPace) {
+    fn check_index(&mut self, pace: &ScrubThrottle) {
         let begun = pace.store.files.env().now();
         pace.store.rows.scrub(&|bytes| pace.wait(bytes).is_ok());
         let now = pace.store.files.env().now();
-        self.index_due = Some(now + INDEX_INTERVAL.max((now - begun) * INDEX_SHARE));
+        self.index_due = Some(now + INDEX_INTERVAL.max((now - begun) * INDEX_TIME_DIVISOR));
     }
 }
 
-impl ScrubPace {
+impl ScrubThrottle {
     /// Waits for the time that `bytes` take at the scrub rate. Fails once the engine is closed.
     fn wait(&self, bytes: u64) -> io::Result<()> {
-        let used = self.store.used_by_clients();
+        let used = self.store.client_activity();
         let (read, before) = *self.progress.lock();
         *self.progress.lock() = (read + bytes, used);
         let Some(rate) = self.bytes_per_second else { return Ok(()) };
@@ -110,11 +111,11 @@ impl ScrubPace {
 }
 
 /// The value files, newest first. Reports those that are missing, and those with a placeholder for lost batches.
-fn value_files(pace: &ScrubPace) -> Result<Vec<FileNumber>, StorageFailure> {
+fn value_files(pace: &ScrubThrottle) -> Result<Vec<FileNumber>, StorageFailure> {
     let Store { files, values, .. } = &*pace.store;
     let last = values.end().file;
-    let listed = value_format::list(&*files.disk, &folder_of(files.folder(), 0), VALUES);
-    let mut listed = listed.map_err(io_failed("cannot list the data files (value log)"))?;
+    let listed = value_format::list(&*files.disk, &directory_of(files.folder(), 0), VALUES);
+    let mut listed = listed.map_err(io_failure("cannot list the data files (value log)"))?;
     // A row that is read after the listing points to a file that maintenance had not deleted at the time of the
     // listing.
     let is_missing = |file: FileNumber| file <= last && listed.binary_search(&file).is_err();
@@ -137,7 +138,7 @@ fn value_files(pace: &ScrubPace) -> Result<Vec<FileNumber>, StorageFailure> {
             from = (count == STEP_ROWS).then_some(id + 1);
             from.is_none()
         })?;
-        pace.wait(count as u64 * ROW_BYTES).map_err(io_failed("scrub"))?;
+        pace.wait(count as u64 * ROW_BYTES).map_err(io_failure("scrub"))?;
     }
     listed.retain(|file| *file <= last);
     listed.reverse();
@@ -148,7 +149,7 @@ fn value_files(pace: &ScrubPace) -> Result<Vec<FileNumber>, StorageFailure> {
 fn cataloged_files(store: &Store) -> Result<Vec<FileNumber>, StorageFailure> {
     let mut live = Vec::new();
     catalog::visit_files(&*store.view()?, |file, row| live.extend((row.live > 0).then_some(file)))?;
-    let listed = store.files.list().map_err(io_failed("list the data files"))?;
+    let listed = store.files.list().map_err(io_failure("list the data files"))?;
     for file in live.iter().filter(|file| listed.binary_search(file).is_err()) {
         if FileRow::read(&*store.view()?, *file).is_ok_and(|row| row.live > 0) {
             report(store, *file, "the file is missing");
@@ -157,7 +158,7 @@ fn cataloged_files(store: &Store) -> Result<Vec<FileNumber>, StorageFailure> {
     Ok(live)
 }
 
-fn check_file(pace: &Arc<ScrubPace>, number: FileNumber) -> Result<(), StorageFailure> {
+fn check_file(pace: &Arc<ScrubThrottle>, number: FileNumber) -> Result<(), StorageFailure> {
     let files = &pace.store.files;
     if files.damage().contains(number) {
         return Ok(());
@@ -167,10 +168,10 @@ fn check_file(pace: &Arc<ScrubPace>, number: FileNumber) -> Result<(), StorageFa
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Some("the file is too short".into()),
         // The read has already reported any disk error.
         Err(error) if error.kind() == io::ErrorKind::NotFound || files.damage().contains(number) => None,
-        Err(error) => return Err(io_failed("scrub")(error)),
+        Err(error) => return Err(io_failure("scrub")(error)),
     };
     if let Some(reason) = wrong
-        && unless_missing(files.open_directly(number)).is_ok_and(|file| file.is_some())
+        && ignore_not_found(files.open_direct(number)).is_ok_and(|file| file.is_some())
     {
         report(&pace.store, number, &reason);
     }
@@ -178,10 +179,10 @@ fn check_file(pace: &Arc<ScrubPace>, number: FileNumber) -> Result<(), StorageFa
 }
 
 /// Checks a file and describes the first defect, if any.
-fn examine(pace: &Arc<ScrubPace>, number: FileNumber) -> io::Result<Option<String>> {
+fn examine(pace: &Arc<ScrubThrottle>, number: FileNumber) -> io::Result<Option<String>> {
     let Store { files, values, .. } = &*pace.store;
     let end = values.end();
-    let file = files.open_directly(number)?;
+    let file = files.open_direct(number)?;
     let length = if number == end.file { end.at } else { file.length()? };
     let pace = pace.clone();
     let read_window = move |at, bytes| {
@@ -194,11 +195,11 @@ fn examine(pace: &Arc<ScrubPace>, number: FileNumber) -> io::Result<Option<Strin
         return Ok(findings?.first().map(|it| format!("at byte {}: {}", it.at.unwrap_or(0), it.what)));
     }
     // Sealing copies a damaged batch unchanged, so the checksum of its block may still be valid.
-    let is_sound = |block: &SealedBlock, bytes: &[u8]| {
+    let is_intact = |block: &SealedBlock, bytes: &[u8]| {
         let batches = checked_batches(block, bytes);
-        batches.is_some_and(|batches| batches.into_iter().all(|(id, range)| is_sound_batch(id, None, &bytes[range])))
+        batches.is_some_and(|batches| batches.into_iter().all(|(id, range)| is_intact_batch(id, None, &bytes[range])))
     };
-    let wrong = examine_blocks(&file, number, &|_| {}, &is_sound)?;
+    let wrong = verify_sealed_blocks(&file, number, &|_| {}, &is_intact)?;
     Ok(wrong.first().map(|(at, what)| format!("at byte {at}: {what}")))
 }
 

@@ -14,11 +14,11 @@ use super::blocks::SealedBlock;
 use super::direct::Appender;
 use super::disk::DiskFile;
 use super::io_budget::SLICE_BYTES;
-use super::value_format::{FILE_HEADER_BYTES, FileNumber, ValuePlace, file_header};
+use super::value_format::{FILE_HEADER_BYTES, FileNumber, ValueLocation, file_header};
 use super::verifications::verbatim_summary;
 use super::volume::BLOCK;
 use ottla_records::BatchSummary;
-use ottla_records::checksum::{self, continued_over_batch};
+use ottla_records::checksum::{self, extend_over_batch};
 
 /// `OSF1`: the first and the last bytes of a sealed file.
 const MAGIC: u32 = 0x4f53_4631;
@@ -38,7 +38,7 @@ pub(super) struct SealedWriter {
     appender: Appender,
     pub blocks: Vec<SealedBlock>,
     /// The CRC-32C of each block.
-    sums: Vec<u32>,
+    checksums: Vec<u32>,
     /// The summary of each block that can be sent as it is stored.
     pub summaries: Vec<Option<BatchSummary>>,
 }
@@ -47,7 +47,7 @@ impl SealedWriter {
     pub(super) fn new(number: FileNumber, file: Arc<dyn DiskFile>) -> SealedWriter {
         let mut appender = Appender::new(SLICE_BYTES);
         appender.seek(FILE_HEADER_BYTES as u64, &file_header(MAGIC, number, 0));
-        SealedWriter { number, file, appender, blocks: Vec::new(), sums: Vec::new(), summaries: Vec::new() }
+        SealedWriter { number, file, appender, blocks: Vec::new(), checksums: Vec::new(), summaries: Vec::new() }
     }
 
     /// The size so far.
@@ -58,11 +58,11 @@ impl SealedWriter {
     /// Adds a batch to the last block if `joins` is set, and otherwise starts a new block with it. A block's checksum
     /// is extended using the CRC stored in the batch, so adding a corrupt batch makes the block's checksum invalid.
     pub(super) fn push(&mut self, id: BatchId, batch: &[u8], frame: BatchFrame, joins: bool) -> io::Result<()> {
-        let place = self.place_of(batch);
-        match (self.blocks.last_mut(), self.sums.last_mut(), self.summaries.last_mut()) {
+        let place = self.location_of(batch);
+        match (self.blocks.last_mut(), self.checksums.last_mut(), self.summaries.last_mut()) {
             (Some(block), Some(sum), Some(summary)) if joins => {
                 block.push(id, place.length, frame);
-                *sum = continued_over_batch(*sum, batch);
+                *sum = extend_over_batch(*sum, batch);
                 *summary = summary.and_then(|before| verbatim_summary(Some(before), batch));
                 self.appender.put(&*self.file, batch)
             }
@@ -80,21 +80,21 @@ impl SealedWriter {
         bytes: &[u8],
         summary: Option<BatchSummary>,
     ) -> io::Result<()> {
-        self.blocks.push(SealedBlock { place: self.place_of(bytes), ..block.clone() });
-        self.sums.push(checksum::of(bytes));
+        self.blocks.push(SealedBlock { place: self.location_of(bytes), ..block.clone() });
+        self.checksums.push(checksum::of(bytes));
         self.summaries.push(summary);
         self.appender.put(&*self.file, bytes)
     }
 
-    fn place_of(&self, bytes: &[u8]) -> ValuePlace {
-        ValuePlace { file: self.number, at: self.bytes(), length: bytes.len() as u32 }
+    fn location_of(&self, bytes: &[u8]) -> ValueLocation {
+        ValueLocation { file: self.number, at: self.bytes(), length: bytes.len() as u32 }
     }
 
     /// Writes the table and the trailer. Returns the size of the file, which is not synced yet.
     pub(super) fn finish(&mut self) -> io::Result<u64> {
         let at = self.bytes();
         let mut table = Vec::with_capacity(self.blocks.len() * ENTRY_BYTES + BLOCK);
-        for (block, sum) in self.blocks.iter().zip(&self.sums) {
+        for (block, sum) in self.blocks.iter().zip(&self.checksums) {
             table.put_u32(log_of_id(block.first));
             [block.first as u64, block.last as u64].into_iter().for_each(|offset| table.put_u64(offset));
             table.put_i64(block.max_timestamp);
@@ -117,31 +117,31 @@ impl SealedWriter {
 }
 
 /// The position and description of a defect in a sealed file.
-type SealedFlaw = (u64, &'static str);
+type SealedFileDefect = (u64, &'static str);
 
 /// Checks every byte of a sealed file. `note_read` is called with the size of each read.
-pub(super) fn examine_sealed(
+pub(super) fn verify_sealed_file(
     file: &dyn DiskFile,
     number: FileNumber,
     note_read: &dyn Fn(u64),
-) -> io::Result<Vec<SealedFlaw>> {
-    examine_blocks(file, number, note_read, &|_, _| true)
+) -> io::Result<Vec<SealedFileDefect>> {
+    verify_sealed_blocks(file, number, note_read, &|_, _| true)
 }
 
-/// Like [`examine_sealed`], but also validates the bytes of each block with `is_sound`.
-pub(super) fn examine_blocks(
+/// Like [`verify_sealed_file`], but also validates the bytes of each block with `is_intact`.
+pub(super) fn verify_sealed_blocks(
     file: &dyn DiskFile,
     number: FileNumber,
     note_read: &dyn Fn(u64),
-    is_sound: &dyn Fn(&SealedBlock, &[u8]) -> bool,
-) -> io::Result<Vec<SealedFlaw>> {
+    is_intact: &dyn Fn(&SealedBlock, &[u8]) -> bool,
+) -> io::Result<Vec<SealedFileDefect>> {
     let mut wrong = Vec::new();
     match read_table(file, number, note_read)? {
         Err(flaw) => wrong.push(flaw),
         Ok(blocks) => {
             for (block, sum) in blocks {
                 let bytes = read(file, block.place.at, block.place.length as usize, note_read)?;
-                if crc32c::crc32c(&bytes) != sum || !is_sound(&block, &bytes) {
+                if crc32c::crc32c(&bytes) != sum || !is_intact(&block, &bytes) {
                     wrong.push((block.place.at, "block checksum mismatch"));
                 }
             }
@@ -155,7 +155,7 @@ pub(super) fn read_table(
     file: &dyn DiskFile,
     number: FileNumber,
     note_read: &dyn Fn(u64),
-) -> io::Result<Result<Vec<(SealedBlock, u32)>, SealedFlaw>> {
+) -> io::Result<Result<Vec<(SealedBlock, u32)>, SealedFileDefect>> {
     let read = |at: u64, length: usize| read(file, at, length, note_read);
     let length = file.length()?;
     if length < BLOCK as u64 || read(0, FILE_HEADER_BYTES)? != file_header(MAGIC, number, 0) {
@@ -184,7 +184,7 @@ pub(super) fn read_table(
         if at != next || at + u64::from(length) > table_at || key != NO_KEY || last < first {
             return Ok(Err((table_at, "the file's table of contents is invalid")));
         }
-        let place = ValuePlace { file: number, at, length };
+        let place = ValueLocation { file: number, at, length };
         blocks.push((SealedBlock { ids: first..last + 1, first, last, place, frames, max_timestamp }, sum));
         next = place.end();
     }

@@ -12,8 +12,8 @@ use rocksdb::{
     BottommostLevelCompaction, Cache, CompactOptions, DB, IteratorMode, ReadOptions, WriteBatch, WriteOptions,
 };
 
-use super::full::{Fullness, retry_while_full};
-use super::rocks::{checkpoint, examine_in_use, failed, failure, quiet_options, shared_options, small_tables};
+use super::full::{DiskFullState, retry_while_full};
+use super::rocks::{check_live_files, checkpoint, failed, failure, quiet_options, shared_options, small_tables};
 use super::rocks_files;
 use super::write::StorageFailure;
 use crate::findings::Severity;
@@ -44,7 +44,7 @@ fn check_files(folder: &Path) -> Result<(), StorageFailure> {
         // Only the manifest can distinguish a damaged table from one that a crash interrupted.
         rocks_files::check_openable(folder)?;
         if let Ok(db) = DB::open_for_read_only(&quiet_options(), folder, false) {
-            findings = examine_in_use(&db)?;
+            findings = check_live_files(&db)?;
         }
     }
     match findings.into_iter().find(|finding| finding.severity == Severity::Damage) {
@@ -96,7 +96,7 @@ impl SmallStore {
         options.set_sync(sync);
         let data = batch.data().to_vec();
         let mut batch = Some(batch);
-        let fullness = Fullness::default();
+        let fullness = DiskFullState::default();
         retry_while_full(&|why| fullness.wait(why), || {
             let batch = batch.take().unwrap_or_else(|| WriteBatch::from_data(&data));
             self.0.write_opt(batch, &options).map_err(failure("write metadata"))
@@ -156,7 +156,7 @@ impl SmallStore {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::FrozenStore;
+    use crate::engine::ReadOnlyMetaStore;
 
     fn store_with_a_table(folder: &Path) -> std::path::PathBuf {
         let store = SmallStore::open(folder).unwrap();
@@ -171,7 +171,7 @@ mod tests {
         let table = fs::read(store_with_a_table(folder.path())).unwrap();
         fs::write(folder.path().join("000099.sst"), &table[..table.len() / 2]).unwrap();
         let mut findings = Vec::new();
-        FrozenStore::open(folder.path()).unwrap().check_files(&mut findings).unwrap();
+        ReadOnlyMetaStore::open(folder.path()).unwrap().check_files(&mut findings).unwrap();
         assert!(findings.is_empty(), "{findings:?}");
         assert_eq!(SmallStore::open(folder.path()).unwrap().value(b"key").unwrap(), Some(b"value".to_vec()));
     }

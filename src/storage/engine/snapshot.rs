@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use super::store::Store;
 use super::value_format::{SEALED, path_of};
-use super::write::{StorageFailure, io_failed};
+use super::write::{StorageFailure, io_failure};
 use crate::backups::{self, FilePrefix};
 
 /// Populates a new `records` directory for each engine. Returns the links to the value files that are still being
@@ -21,7 +21,7 @@ pub(super) fn link(directories: &[(&Store, &PathBuf)]) -> Result<Vec<FilePrefix>
     let paused: Vec<_> = stores().map(|(store, _)| store.pause_publishing()).collect();
     let ends: Vec<_> = stores().map(|(store, _)| store.values.end()).collect();
     drop(paused);
-    let failed = io_failed("cannot back up the data files");
+    let failed = io_failure("cannot back up the data files");
     let mut growing = Vec::new();
     for ((store, to), end) in stores().zip(ends) {
         for file in store.files.list().map_err(&failed)? {

@@ -23,9 +23,9 @@ use super::direct::Appender;
 use super::direct_reads::DirectReads;
 use super::disk::Disk;
 use super::files::DataFiles;
-use super::full::{Failure, Shortage};
+use super::full::{ExhaustedResource, Failure};
 use super::held::HeldValues;
-use super::io_watch::IoWatch;
+use super::io_watch::IoWatchdog;
 use super::known_blocks::KnownBlocks;
 use super::options::EngineOptions;
 use super::pending::{self, NewBatchRows, PendingRows, is_append};
@@ -35,20 +35,20 @@ use super::row_changes::{self, RowChange};
 use super::rows::{RowStore, RowView};
 use super::scheduler::IoScheduler;
 use super::tail_reads::TailReads;
-use super::value_format::{FILE_HEADER_BYTES, Position, SEALED_FOLDER, VALUES_FOLDER};
+use super::value_format::{FILE_HEADER_BYTES, Position, SEALED_DIR, VALUES_DIR};
 use super::values::{NewGroup, ValueLog, ValueLogLocation};
-use super::write::{StorageFailure, Write, io_failed};
+use super::write::{StorageFailure, Write, io_failure};
 use crate::keys::{self, Family};
 use ottla_base::env::{Env, SupervisedProgress};
 use ottla_base::memory::sorting_bytes;
 
 /// Rows are flushed after this many bytes of commits. That bounds what recovery has to replay.
 const UNFLUSHED_BYTES_MAX: u64 = 256 << 20;
-/// Rows are flushed sooner, after this many bytes and `FLUSH_PAUSE_MIN`, as long as a flush writes at most
-/// `1 / FLUSH_SHARE` of the committed bytes.
+/// Rows are flushed sooner, after this many bytes and `FLUSH_INTERVAL_MIN`, as long as a flush writes at most
+/// `1 / FLUSH_COST_DIVISOR` of the committed bytes.
 const UNFLUSHED_BYTES_MIN: u64 = 32 << 20;
-const FLUSH_PAUSE_MIN: Duration = Duration::from_millis(250);
-const FLUSH_SHARE: u64 = 64;
+const FLUSH_INTERVAL_MIN: Duration = Duration::from_millis(250);
+const FLUSH_COST_DIVISOR: u64 = 64;
 /// If commits are not synced, rows are flushed after this many bytes of rows, before RocksDB flushes a full memtable by
 /// itself: durable rows must not point to unsynced batches. A row takes two to three times its size in a memtable.
 const UNSYNCED_ROW_BYTES_MAX: u64 = MEMTABLE_BYTES as u64 / 4;
@@ -57,7 +57,7 @@ const UNSYNCED_ROW_BYTES_MAX: u64 = MEMTABLE_BYTES as u64 / 4;
 const UNFLUSHED_RANGES_MAX: u64 = 2048;
 
 /// The disk and row store that an engine runs on.
-pub(super) struct Medium<'a> {
+pub(super) struct StorageBackend<'a> {
     pub disk: Arc<dyn Disk>,
     pub rows: Box<dyn RowStore>,
     /// The `records` directory on `disk`.
@@ -89,7 +89,7 @@ pub(super) struct Store {
     /// The progress of sealing when the directory was opened.
     pub first_sealing: Mutex<Sealing>,
     /// The commits that are in progress.
-    pub writing: IoWatch,
+    pub writing: IoWatchdog,
     /// A background writer waits for free space.
     pub is_space_wanted: AtomicBool,
     /// The last [`Store::flush`] found the disk full. No value file can be deleted until one succeeds.
@@ -104,7 +104,7 @@ pub(super) struct Store {
     /// Bytes of batches committed since the engine was opened.
     appended: AtomicU64,
     /// A write to the value log exceeded a disk quota. RocksDB must not hit it: it would treat that as fatal.
-    lacks_quota: AtomicBool,
+    is_quota_exceeded: AtomicBool,
 }
 
 struct LastFlush {
@@ -118,7 +118,7 @@ struct LastFlush {
 pub(super) struct PlacedCommit {
     group: NewGroup,
     batches: NewBatchRows,
-    is_appends: bool,
+    is_append_only: bool,
 }
 
 /// Atomically applies encoded row changes to the memtables. Returns the number of range deletions among them.
@@ -130,14 +130,18 @@ fn apply(rows: &dyn RowStore, changes: &[u8]) -> Result<u64, Failure> {
 
 impl Store {
     /// Opens the store, and replays from the value log the commits that are missing from the rows.
-    pub(super) fn open(env: &Env, medium: Medium<'_>, options: &EngineOptions) -> Result<Store, StorageFailure> {
-        let Medium { disk, rows, folder, has_threads } = medium;
+    pub(super) fn open(
+        env: &Env,
+        medium: StorageBackend<'_>,
+        options: &EngineOptions,
+    ) -> Result<Store, StorageFailure> {
+        let StorageBackend { disk, rows, folder, has_threads } = medium;
         let malformed = || StorageFailure("the RocksDB index is damaged: its recovery checkpoint is malformed".into());
         let flushed = rows.view().value(Family::State, &keys::position())?;
         let from = flushed.map(|row| Position::decode(&row).ok_or_else(malformed)).transpose()?;
         let mut unflushed = 0;
         let mut ranges = 0;
-        let location = ValueLogLocation { disk: disk.clone(), folder: &folder.join(VALUES_FOLDER) };
+        let location = ValueLogLocation { disk: disk.clone(), folder: &folder.join(VALUES_DIR) };
         let values = ValueLog::open(env, location, options, from, &mut |group| {
             unflushed += group.len() as u64;
             let failed = |failure| io::Error::other(StorageFailure::from(failure).0);
@@ -148,7 +152,7 @@ impl Store {
             }
             Ok(())
         });
-        let values = values.map_err(io_failed("value log"))?;
+        let values = values.map_err(io_failure("value log"))?;
         let is_new = unflushed == 0;
         let range_tombstones = RangeTombstones::load(&*rows.view())?;
         let first_sealing = if is_new { Sealing::first(true) } else { Sealing::read(&*rows.view())? };
@@ -171,7 +175,7 @@ impl Store {
             is_packing_wanted: AtomicBool::new(false),
             is_new: AtomicBool::new(is_new),
             first_sealing: Mutex::new(first_sealing),
-            writing: IoWatch::new(env),
+            writing: IoWatchdog::new(env),
             is_space_wanted: AtomicBool::new(false),
             is_flush_blocked: AtomicBool::new(false),
             is_reclaiming: AtomicBool::new(false),
@@ -181,13 +185,13 @@ impl Store {
             unflushed_ranges: AtomicU64::new(ranges),
             last_flush: Mutex::new(LastFlush { at: env.now(), written_bytes: 0, cost_bytes: 0 }),
             appended: AtomicU64::new(0),
-            lacks_quota: AtomicBool::new(false),
+            is_quota_exceeded: AtomicBool::new(false),
         })
     }
 
     /// Closes the active value file and begins the next. No commit may be in flight.
     pub(super) fn roll(&self) -> Result<(), Failure> {
-        self.values.roll().inspect_err(|failure| self.note_quota(failure))
+        self.values.roll().inspect_err(|failure| self.record_quota_error(failure))
     }
 
     /// Assigns `writes` their position in the value log. With `may_overlap`, the next commit may be placed before this
@@ -197,9 +201,9 @@ impl Store {
             self.is_new.store(false, Ordering::Relaxed);
             first.ops.insert(0, self.first_sealing.lock().put());
         }
-        let mut is_appends = true;
+        let mut is_append_only = true;
         for write in writes.iter_mut().filter(|write| !is_append(write)) {
-            is_appends = false;
+            is_append_only = false;
             write.ops = self.range_tombstones.lock().expand(std::mem::take(&mut write.ops));
         }
         let mut batches = Vec::new();
@@ -208,12 +212,12 @@ impl Store {
             (values, rows, batches) = pending::compose(position, writes);
             (values, rows)
         })?;
-        Ok(PlacedCommit { group, batches, is_appends })
+        Ok(PlacedCommit { group, batches, is_append_only })
     }
 
     /// Writes a commit to the value log. It may be called again if the disk is full.
     pub(super) fn write(&self, commit: &mut PlacedCommit, appender: &mut Appender) -> Result<(), Failure> {
-        self.values.write(&mut commit.group, appender).inspect_err(|failure| self.note_quota(failure))
+        self.values.write(&mut commit.group, appender).inspect_err(|failure| self.record_quota_error(failure))
     }
 
     pub(super) fn sync(&self, commit: &PlacedCommit) -> Result<(), StorageFailure> {
@@ -222,15 +226,15 @@ impl Store {
 
     /// Makes a commit visible to readers. It may be called again if the disk is full.
     pub(super) fn publish(&self, commit: &mut PlacedCommit, writes: &mut [Write]) -> Result<(), Failure> {
-        let PlacedCommit { group, batches, is_appends } = commit;
+        let PlacedCommit { group, batches, is_append_only } = commit;
         let appended: u64 = batches.iter().map(|(_, row)| row.bytes()).sum();
         {
             // A reader takes this lock before it looks at the rows, so it finds the bytes that they point to.
             let mut pending = self.pending.lock();
-            if !*is_appends || pending.is_full() {
+            if !*is_append_only || pending.is_full() {
                 self.apply_buffer(&mut pending)?;
             }
-            if *is_appends {
+            if *is_append_only {
                 pending.add(writes, batches, group.position);
             } else {
                 self.unflushed_ranges.fetch_add(apply(&*self.rows, &group.rows)?, Ordering::Relaxed);
@@ -257,12 +261,12 @@ impl Store {
 
     /// Reports a commit that was acknowledged after `taken` to the scheduler, and holds its batches for sealing.
     pub(super) fn complete(&self, commit: PlacedCommit, taken: Duration) {
-        let PlacedCommit { group, is_appends, .. } = commit;
-        if is_appends && group.values_bytes > 0 {
+        let PlacedCommit { group, is_append_only, .. } = commit;
+        if is_append_only && group.values_bytes > 0 {
             self.files.scheduler().note_commit(group.values_bytes, taken);
         }
-        if self.held.hold(group.position, group.values, is_appends) {
-            self.values.want_roll();
+        if self.held.hold(group.position, group.values, is_append_only) {
+            self.values.request_roll();
         }
         // A file is considered closed once the next file has a commit.
         if group.position.at == FILE_HEADER_BYTES as u64 && self.held.has_closed_file(group.position.file) {
@@ -272,13 +276,14 @@ impl Store {
 
     fn is_flush_due(&self, unflushed_bytes: u64) -> bool {
         let is_cheap = |last: &LastFlush| {
-            unflushed_bytes >= last.cost_bytes * FLUSH_SHARE && self.files.env().now() >= last.at + FLUSH_PAUSE_MIN
+            unflushed_bytes >= last.cost_bytes * FLUSH_COST_DIVISOR
+                && self.files.env().now() >= last.at + FLUSH_INTERVAL_MIN
         };
         unflushed_bytes > UNFLUSHED_BYTES_MAX
             || (unflushed_bytes > UNFLUSHED_BYTES_MIN && is_cheap(&self.last_flush.lock()))
     }
 
-    fn note_flush(&self) {
+    fn record_flush(&self) {
         let last = &mut *self.last_flush.lock();
         let written_bytes = self.rows.written_bytes();
         let cost_bytes = (15 * last.cost_bytes + written_bytes.saturating_sub(last.written_bytes)) / 16;
@@ -304,9 +309,9 @@ impl Store {
     }
 
     /// Records an exceeded disk quota, so that the next flush first checks for space.
-    fn note_quota(&self, failure: &Failure) {
-        if matches!(failure, Failure::DiskFull(_, Shortage::Quota)) {
-            self.lacks_quota.store(true, Ordering::Relaxed);
+    fn record_quota_error(&self, failure: &Failure) {
+        if matches!(failure, Failure::DiskFull(_, ExhaustedResource::Quota)) {
+            self.is_quota_exceeded.store(true, Ordering::Relaxed);
         }
     }
 
@@ -343,23 +348,23 @@ impl Store {
     }
 
     fn try_flush(&self, wait: bool) -> Result<(), Failure> {
-        if self.lacks_quota.load(Ordering::Relaxed) {
+        if self.is_quota_exceeded.load(Ordering::Relaxed) {
             self.rows.check_quota()?;
-            self.lacks_quota.store(false, Ordering::Relaxed);
+            self.is_quota_exceeded.store(false, Ordering::Relaxed);
         }
         let mut pending = self.pending.lock();
         self.apply_buffer(&mut pending)?;
         self.unflushed.store(0, Ordering::Relaxed);
         self.unflushed_rows.store(0, Ordering::Relaxed);
         self.unflushed_ranges.store(0, Ordering::Relaxed);
-        self.note_flush();
+        self.record_flush();
         if self.options.sync {
             drop(pending);
             return self.rows.flush(wait);
         }
         // Rows that survive a power failure must not point to batches that do not, so no commit is published in
         // between.
-        self.values.sync().map_err(io_failed("value log"))?;
+        self.values.sync().map_err(io_failure("value log"))?;
         self.rows.flush(wait)
     }
 
@@ -379,7 +384,7 @@ impl Store {
     }
 
     /// A number that changes whenever clients write or read batches.
-    pub(super) fn used_by_clients(&self) -> u64 {
+    pub(super) fn client_activity(&self) -> u64 {
         self.appended_bytes() + self.files.uses()
     }
 
@@ -387,9 +392,9 @@ impl Store {
     pub(super) fn checkpoint(&self, to: &Path) -> Result<(), StorageFailure> {
         // A checkpoint flushes rows, which must not point to unsynced batches.
         let _paused = (!self.options.sync).then(|| self.pause_publishing());
-        self.values.sync().map_err(io_failed("value log"))?;
-        let folders = [VALUES_FOLDER, SEALED_FOLDER].map(|name| to.join(name));
-        folders.iter().try_for_each(std::fs::create_dir_all).map_err(io_failed("backup"))?;
+        self.values.sync().map_err(io_failure("value log"))?;
+        let folders = [VALUES_DIR, SEALED_DIR].map(|name| to.join(name));
+        folders.iter().try_for_each(std::fs::create_dir_all).map_err(io_failure("backup"))?;
         self.rows.checkpoint(&to.join("rows"))
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use parking_lot::Mutex as SyncMutex;
 use proptest::prelude::*;
 
-use super::full::FULL_DISK_PAUSE;
+use super::full::FULL_DISK_BACKOFF;
 use super::*;
 use crate::keys;
 use crate::reserve::Space;
@@ -117,7 +117,7 @@ pub(crate) fn killed(from: &Path) -> tempfile::TempDir {
 
 /// Seals everything; returns whether there was anything.
 pub(crate) fn seal_all(engine: &Engine) -> bool {
-    engine.keep_up_blocking(&MaintenanceRules { seals_all: true, ..MaintenanceRules::default() }).unwrap()
+    engine.maintain_blocking(&MaintenanceRules { seals_all: true, ..MaintenanceRules::default() }).unwrap()
 }
 
 fn size(folder: &Path) -> usize {
@@ -322,11 +322,11 @@ async fn a_full_disk_is_waited_for() {
         let order = order.clone();
         engine.submit(put(base).when_done(move |fate| order.lock().push((base, fate.is_ok())))).unwrap();
     }
-    env.sleep(FULL_DISK_PAUSE * 10).await;
+    env.sleep(FULL_DISK_BACKOFF * 10).await;
     assert!(engine.is_full() && order.lock().is_empty());
     assert!(everything(&engine, Family::Batches).is_empty());
     disk.set_space(None);
-    env.sleep(FULL_DISK_PAUSE * 2).await;
+    env.sleep(FULL_DISK_BACKOFF * 2).await;
     assert_eq!(*order.lock(), (0..5).map(|base| (base, true)).collect::<Vec<_>>());
     assert!(!engine.is_full() && engine.failure().is_none());
 }
@@ -339,7 +339,7 @@ async fn an_engine_is_closed_although_its_disk_is_full() {
     disk.set_space(Some(Space { total_bytes: 10, usable_bytes: 0 }));
     let (told, outcome) = tokio::sync::oneshot::channel();
     engine.submit(put(1).when_done(move |fate| drop(told.send(fate)))).unwrap();
-    env.sleep(FULL_DISK_PAUSE).await;
+    env.sleep(FULL_DISK_BACKOFF).await;
     engine.close(false);
     assert!(outcome.await.unwrap().is_err(), "never acknowledged");
 }

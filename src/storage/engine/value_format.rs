@@ -16,15 +16,15 @@ pub(super) type FileNumber = u32;
 pub(super) const SEALED: FileNumber = 1 << 31;
 
 /// The subdirectories of `records`.
-pub(super) const VALUES_FOLDER: &str = "values";
-pub(super) const SEALED_FOLDER: &str = "sealed";
+pub(super) const VALUES_DIR: &str = "values";
+pub(super) const SEALED_DIR: &str = "sealed";
 
 /// The suffixes of a value file, and of a dead one that waits to be overwritten.
 pub(super) const VALUES: &str = "values";
 pub(super) const SPARE: &str = "spare";
 /// The suffixes of a sealed file, and of one that is being written.
 pub(super) const COMPLETE: &str = "sealed";
-pub(super) const DRAFT: &str = "draft";
+pub(super) const TEMP_SUFFIX: &str = "draft";
 
 /// The kind of a value file, identified by its first four bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -44,8 +44,8 @@ pub(super) const FILE_HEADER_BYTES: usize = 4 + 4 + 4 + 4;
 pub(super) const GROUP_MAGIC: u32 = 0x4f56_4732;
 /// The group header: magic, flags, position in the file, unsynced bytes before the group, length of the values, length
 /// of the rows; followed by the checksum.
-pub(super) const SUMMED_HEADER_BYTES: usize = 4 + 1 + 8 + 4 + 4 + 4;
-pub(super) const HEADER_BYTES: usize = SUMMED_HEADER_BYTES + 4;
+pub(super) const CHECKSUMMED_HEADER_BYTES: usize = 4 + 1 + 8 + 4 + 4 + 4;
+pub(super) const HEADER_BYTES: usize = CHECKSUMMED_HEADER_BYTES + 4;
 /// Flag of a group that is synced before it is acknowledged. Flag 2 marked copies in storage format 1, and is ignored.
 pub(super) const SYNCED: u8 = 1;
 /// Flag of a group that is zero-padded to a whole block, so that the next group can be written concurrently.
@@ -55,13 +55,13 @@ pub(super) const GROUP_BYTES_MAX: u64 = 1 << 31;
 
 /// The location of a value or a block in a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct ValuePlace {
+pub(super) struct ValueLocation {
     pub file: FileNumber,
     pub at: u64,
     pub length: u32,
 }
 
-impl ValuePlace {
+impl ValueLocation {
     pub(super) const BYTES: usize = 16;
 
     pub(super) fn end(&self) -> u64 {
@@ -74,11 +74,11 @@ impl ValuePlace {
         out.put_u32(self.length);
     }
 
-    pub(super) fn read(mut bytes: &[u8]) -> Option<ValuePlace> {
-        if bytes.len() != ValuePlace::BYTES {
+    pub(super) fn read(mut bytes: &[u8]) -> Option<ValueLocation> {
+        if bytes.len() != ValueLocation::BYTES {
             return None;
         }
-        Some(ValuePlace { file: bytes.get_u32(), at: bytes.get_u64(), length: bytes.get_u32() })
+        Some(ValueLocation { file: bytes.get_u32(), at: bytes.get_u64(), length: bytes.get_u32() })
     }
 }
 
@@ -113,13 +113,13 @@ pub(super) fn path_in(folder: &Path, number: FileNumber, suffix: &str) -> PathBu
 }
 
 /// The subdirectory of `records` that holds a file.
-pub(super) fn folder_of(records: &Path, number: FileNumber) -> PathBuf {
-    records.join(if number & SEALED == 0 { VALUES_FOLDER } else { SEALED_FOLDER })
+pub(super) fn directory_of(records: &Path, number: FileNumber) -> PathBuf {
+    records.join(if number & SEALED == 0 { VALUES_DIR } else { SEALED_DIR })
 }
 
 /// The path of a value file or a sealed file.
 pub(super) fn path_of(records: &Path, number: FileNumber) -> PathBuf {
-    path_in(&folder_of(records, number), number, if number & SEALED == 0 { VALUES } else { COMPLETE })
+    path_in(&directory_of(records, number), number, if number & SEALED == 0 { VALUES } else { COMPLETE })
 }
 
 /// The numbers of the files with `suffix` in a directory, in ascending order.

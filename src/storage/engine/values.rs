@@ -29,13 +29,13 @@ use tokio::time::Instant;
 
 use self::preallocation::Preallocation;
 use super::direct::{self, Appender};
-use super::disk::{Disk, DiskFile, OpenMode, unless_missing};
-use super::full::{Failure, Shortage, is_full, unless_full};
+use super::disk::{Disk, DiskFile, OpenMode, ignore_not_found};
+use super::full::{ExhaustedResource, Failure, ignore_disk_full, is_full};
 use super::groups::StoredFile;
 use super::options::EngineOptions;
 use super::value_format::{
-    self, DRAFT, FILE_HEADER_BYTES, FileKind, FileNumber, GROUP_MAGIC, HEADER_BYTES, PADDED, Position, SPARE, SYNCED,
-    VALUES, ValuePlace, file_header, path_in,
+    self, FILE_HEADER_BYTES, FileKind, FileNumber, GROUP_MAGIC, HEADER_BYTES, PADDED, Position, SPARE, SYNCED,
+    TEMP_SUFFIX, VALUES, ValueLocation, file_header, path_in,
 };
 use super::volume::BLOCK;
 use super::write::{CORRUPT, StorageFailure};
@@ -43,7 +43,7 @@ use crate::findings::{Finding, Severity};
 use crate::keys::LogNumber;
 use ottla_base::env::Env;
 use ottla_base::sabotage;
-use ottla_records::checksum::continued_over_batch;
+use ottla_records::checksum::extend_over_batch;
 
 /// An empty marker file in the value log's directory. It means that recovery has truncated a group that may have been
 /// acknowledged.
@@ -60,9 +60,9 @@ pub(super) struct NewValue {
 impl NewValue {
     /// Extends a group's checksum over this value. For a verified batch the result is derived from its CRC: reading it
     /// again, on this core, would cost more than writing it.
-    fn summed(&self, sum: u32) -> u32 {
+    fn extend_checksum(&self, sum: u32) -> u32 {
         match self.is_checked {
-            true => continued_over_batch(sum, &self.bytes),
+            true => extend_over_batch(sum, &self.bytes),
             false => crc32c::crc32c_append(sum, &self.bytes),
         }
     }
@@ -136,9 +136,9 @@ pub(super) struct ValueLog {
     /// The unsealed files. The last one holds the last published group.
     unsealed: Mutex<BTreeMap<FileNumber, UnsealedFile>>,
     spares: Mutex<Vec<FileNumber>>,
-    is_roll_wanted: AtomicBool,
+    is_roll_requested: AtomicBool,
     /// The active file is a reused one.
-    has_old_bytes: AtomicBool,
+    has_stale_bytes: AtomicBool,
     /// True if the disk has no bandwidth to spare for preallocating with zeros.
     pub is_saturated: AtomicBool,
     /// Bytes written to disk, including padding and preallocated zeros.
@@ -146,7 +146,8 @@ pub(super) struct ValueLog {
 }
 
 fn failure(error: io::Error) -> Failure {
-    let shortage = if error.kind() == io::ErrorKind::StorageFull { Shortage::Space } else { Shortage::Quota };
+    let shortage =
+        if error.kind() == io::ErrorKind::StorageFull { ExhaustedResource::Space } else { ExhaustedResource::Quota };
     match is_full(&error) {
         true => Failure::DiskFull(format!("value log: {error}"), shortage),
         false => broken(error),
@@ -239,8 +240,8 @@ impl ValueLog {
             options: options.clone(),
             active: Mutex::new(active),
             unsealed: Mutex::new(unsealed),
-            is_roll_wanted: AtomicBool::new(false),
-            has_old_bytes: AtomicBool::new(false),
+            is_roll_requested: AtomicBool::new(false),
+            has_stale_bytes: AtomicBool::new(false),
             is_saturated: AtomicBool::new(false),
             disk_bytes: AtomicU64::new(0),
         })
@@ -248,25 +249,25 @@ impl ValueLog {
 
     /// True if a startup has truncated a damaged group, until [`ValueLog::forget_lost_write`].
     pub(super) fn has_lost_write(&self) -> io::Result<bool> {
-        Ok(unless_missing(self.disk.open(&self.folder.join(LOST_WRITE), OpenMode::Cached))?.is_some())
+        Ok(ignore_not_found(self.disk.open(&self.folder.join(LOST_WRITE), OpenMode::Cached))?.is_some())
     }
 
     pub(super) fn forget_lost_write(&self) -> io::Result<()> {
-        unless_missing(self.disk.remove(&self.folder.join(LOST_WRITE)))?
+        ignore_not_found(self.disk.remove(&self.folder.join(LOST_WRITE)))?
             .map_or(Ok(()), |()| self.disk.sync_folder(&self.folder))
     }
 
     /// True if [`ValueLog::roll`] must come before the next group.
     pub(super) fn must_roll(&self) -> bool {
         self.active.lock().as_ref().map_or(true, |active| {
-            let is_wanted = self.is_roll_wanted.load(Ordering::Relaxed) && active.end > FILE_HEADER_BYTES as u64;
+            let is_wanted = self.is_roll_requested.load(Ordering::Relaxed) && active.end > FILE_HEADER_BYTES as u64;
             is_wanted || active.end >= self.options.value_file_bytes_max || active.kind == FileKind::OfFormat1
         })
     }
 
     /// Makes the next commit begin a new file.
-    pub(super) fn want_roll(&self) {
-        self.is_roll_wanted.store(true, Ordering::Relaxed);
+    pub(super) fn request_roll(&self) {
+        self.is_roll_requested.store(true, Ordering::Relaxed);
     }
 
     /// Closes the active file and begins the next. No group may be in flight.
@@ -297,8 +298,8 @@ impl ValueLog {
         let head = file_header(kind as u32, number, salt).to_vec();
         let prepared = Preallocation::over(file.length().map_err(broken)?);
         *active = Ok(Active { file, number, kind, salt, end, published: end, head, prepared });
-        self.is_roll_wanted.store(false, Ordering::Relaxed);
-        self.has_old_bytes.store(kind == FileKind::Reused, Ordering::Relaxed);
+        self.is_roll_requested.store(false, Ordering::Relaxed);
+        self.has_stale_bytes.store(kind == FileKind::Reused, Ordering::Relaxed);
         Ok(())
     }
 
@@ -335,7 +336,7 @@ impl ValueLog {
         let end = if is_padded { end.next_multiple_of(BLOCK as u64) } else { end };
         let disk_bytes = end.next_multiple_of(BLOCK as u64) - direct::block_start(position.at);
         self.disk_bytes.fetch_add(disk_bytes, Ordering::Relaxed);
-        active.prepared.note_group(end - position.at);
+        active.prepared.record_group(end - position.at);
         let flags = if self.options.sync { SYNCED } else { 0 } | if is_padded { PADDED } else { 0 };
         let unsynced = if self.options.sync { position.at - active.published } else { 0 };
         let file = active.file.clone();
@@ -354,7 +355,10 @@ impl ValueLog {
         for length in [group.unsynced, group.values_bytes, group.rows.len() as u64] {
             header.put_u32(length as u32);
         }
-        let sum = group.values.iter().fold(crc32c::crc32c_append(group.salt, &header), |sum, value| value.summed(sum));
+        let sum = group
+            .values
+            .iter()
+            .fold(crc32c::crc32c_append(group.salt, &header), |sum, value| value.extend_checksum(sum));
         header.put_u32(crc32c::crc32c_append(sum, &group.rows));
         appender.seek(group.position.at, &group.head);
         let values = group.values.iter().map(|value| &value.bytes[..]);
@@ -401,7 +405,7 @@ impl ValueLog {
 
     /// Frees the space after the last group.
     pub(super) fn finish(&self) -> io::Result<()> {
-        self.active.lock().as_mut().map_or(Ok(()), |active| unless_full(active.trim()))
+        self.active.lock().as_mut().map_or(Ok(()), |active| ignore_disk_full(active.trim()))
     }
 
     /// Syncs the groups that were published without a sync.
@@ -429,7 +433,7 @@ impl ValueLog {
     }
 
     /// How many bytes were written since the value at `place`; `None` if it is sealed.
-    pub(super) fn written_since(&self, place: ValuePlace) -> Option<u64> {
+    pub(super) fn written_since(&self, place: ValueLocation) -> Option<u64> {
         let begin = self.unsealed.lock().get(&place.file).map(|file| file.before + place.at)?;
         Some(self.written_bytes().saturating_sub(begin))
     }
@@ -446,15 +450,15 @@ impl ValueLog {
     }
 
     /// True if the active file was reused, and may still contain batches from its previous use.
-    pub(super) fn has_old_bytes(&self) -> bool {
-        self.has_old_bytes.load(Ordering::Relaxed)
+    pub(super) fn has_stale_bytes(&self) -> bool {
+        self.has_stale_bytes.load(Ordering::Relaxed)
     }
 
     /// Adds the closed files that recovery did not read to the unsealed files, except those for which `is_sealed`
     /// returns true. Deletes the spares of an earlier process, which a backup may have a hard link to, and the drafts
     /// of storage format 1.
     pub(super) fn find_unsealed(&self, is_sealed: &dyn Fn(FileNumber) -> bool) -> io::Result<()> {
-        for suffix in [SPARE, DRAFT] {
+        for suffix in [SPARE, TEMP_SUFFIX] {
             let numbers = value_format::list(&*self.disk, &self.folder, suffix)?;
             numbers.into_iter().try_for_each(|number| self.disk.remove(&path_in(&self.folder, number, suffix)))?;
         }
@@ -521,7 +525,7 @@ fn replay(
             )
         };
     };
-    let at = file.visit_whole_groups(salt, begin.max(FILE_HEADER_BYTES as u64)..u64::MAX, apply)?;
+    let at = file.visit_valid_groups(salt, begin.max(FILE_HEADER_BYTES as u64)..u64::MAX, apply)?;
     if at == begin {
         return damaged(format!(" is damaged at byte {at}: previously flushed data is unreadable"));
     }
@@ -531,7 +535,7 @@ fn replay(
     let Some(last) = last else { return damaged(format!(" is damaged at byte {at}")) };
     let (finding, next) = file.examine(at, true, salt)?;
     if next.is_some()
-        && let Some(later) = file.synced_behind(at, salt)?
+        && let Some(later) = file.group_after_sync(at, salt)?
     {
         return damaged(format!(
             " is damaged at byte {at}. This is not a torn write, because later data (at byte {later}) is intact"

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::value_format::{FileNumber, ValuePlace};
+use super::value_format::{FileNumber, ValueLocation};
 use crate::envelope;
 use ottla_records::{BatchHeader, BatchSummary, gaps};
 
@@ -33,7 +33,7 @@ pub(super) struct BlockVerifications {
 }
 
 impl BlockVerifications {
-    pub(super) fn add(&mut self, place: ValuePlace, verification: BlockVerification) {
+    pub(super) fn add(&mut self, place: ValueLocation, verification: BlockVerification) {
         if self.generations[0].len() >= GENERATION_BLOCKS {
             self.generations.swap(0, 1);
             self.generations[0].clear();
@@ -42,7 +42,7 @@ impl BlockVerifications {
         self.newest = self.newest.max(Some(verification.at));
     }
 
-    pub(super) fn find(&self, place: ValuePlace) -> Option<BlockVerification> {
+    pub(super) fn find(&self, place: ValueLocation) -> Option<BlockVerification> {
         let found = self.generations.iter().find_map(|generation| generation.get(&(place.file, place.at)));
         found.copied().filter(|found| found.summary.bytes == place.length)
     }

@@ -16,12 +16,12 @@ pub(super) const BLOCK: usize = 4096;
 /// An upper bound for the bytes that one flush and the following compaction write.
 const FLUSH_BYTES: u64 = 32 << 20;
 /// Bytes of a deleted file that are freed at a time.
-const FREED_BYTES: u64 = 2 << 20;
+const FREE_STEP_BYTES: u64 = 2 << 20;
 /// While producers are active, each step is followed by a pause of this many times its duration, as far as the deadline
 /// permits.
-const LEFT_TO_OTHERS: u32 = 2;
+const FREE_PAUSE_FACTOR: u32 = 2;
 /// After this time the rest of a file is freed at once: deletions have to keep up with producers.
-const FREEING_MAX: Duration = Duration::from_millis(400);
+const FREE_TIME_MAX: Duration = Duration::from_millis(400);
 
 /// Fails if a disk quota leaves no space for a flush. RocksDB treats an exceeded quota as a fatal error, so it must not
 /// be asked to write until there is space.
@@ -40,20 +40,20 @@ pub(super) fn check_quota(folder: &Path) -> io::Result<()> {
 /// fsync for tens of milliseconds. A file that a backup has a hard link to is left alone.
 ///
 /// A socket may still hold pages of the file, and truncation inside a folio would zero them. With pages of 4 KiB, no
-/// folio crosses a multiple of [`FREED_BYTES`].
+/// folio crosses a multiple of [`FREE_STEP_BYTES`].
 pub(super) fn free_in_steps(env: &Env, file: &File, has_producers: &dyn Fn() -> bool) -> io::Result<()> {
     let metadata = file.metadata()?;
-    if metadata.nlink() > 0 || metadata.len() <= FREED_BYTES || rustix::param::page_size() > BLOCK {
+    if metadata.nlink() > 0 || metadata.len() <= FREE_STEP_BYTES || rustix::param::page_size() > BLOCK {
         return Ok(());
     }
-    let deadline = env.now() + FREEING_MAX;
-    for steps_left in (1..metadata.len().div_ceil(FREED_BYTES)).rev() {
+    let deadline = env.now() + FREE_TIME_MAX;
+    for steps_left in (1..metadata.len().div_ceil(FREE_STEP_BYTES)).rev() {
         let begun = env.now();
-        file.set_len(steps_left * FREED_BYTES)?;
+        file.set_len(steps_left * FREE_STEP_BYTES)?;
         let (taken, Some(left)) = (env.now() - begun, deadline.checked_duration_since(env.now())) else { break };
         let spare = left.div_f64(steps_left as f64).saturating_sub(taken);
         if has_producers() {
-            env.sleep_blocking(spare.min(taken * LEFT_TO_OTHERS));
+            env.sleep_blocking(spare.min(taken * FREE_PAUSE_FACTOR));
         }
     }
     Ok(())

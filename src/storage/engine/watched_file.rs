@@ -9,7 +9,7 @@ use super::damaged_files::DamagedFiles;
 use super::disk::DiskFile;
 use super::full::is_full;
 use super::io_budget::IoClass;
-use super::io_watch::IoWatch;
+use super::io_watch::IoWatchdog;
 use super::scheduler::IoScheduler;
 use super::value_format::FileNumber;
 use super::verifications::BlockVerifications;
@@ -18,7 +18,7 @@ use ottla_base::system;
 
 /// The shared state that monitors and schedules the reads of a data directory.
 pub(super) struct ReadWatch {
-    pub pending: IoWatch,
+    pub pending: IoWatchdog,
     pub damage: DamagedFiles,
     pub scheduler: Arc<IoScheduler>,
     pub verifications: Mutex<BlockVerifications>,

@@ -21,7 +21,7 @@ impl std::error::Error for StorageFailure {}
 pub(super) const CORRUPT: &str = "corrupt data:";
 
 /// Adds `context` to an error of the file system.
-pub(super) fn io_failed(context: &str) -> impl Fn(std::io::Error) -> StorageFailure + '_ {
+pub(super) fn io_failure(context: &str) -> impl Fn(std::io::Error) -> StorageFailure + '_ {
     move |failure| StorageFailure(format!("{context}: {failure}"))
 }
 

@@ -14,7 +14,7 @@ use parking_lot::{Condvar, Mutex};
 use tokio::sync::Notify;
 
 use super::commit_delay::CommitDelay;
-use super::full::Fullness;
+use super::full::DiskFullState;
 use super::write::{Op, StorageFailure, Write};
 use crate::keys::Family;
 use ottla_base::env::notify_soon;
@@ -52,7 +52,7 @@ pub(super) struct WriteQueue {
     commits: AtomicU64,
     /// The duration of each commit.
     pub(super) commit_times: TimeHistogram,
-    fullness: Fullness,
+    disk_full: DiskFullState,
     /// The watchdog has found that writes hang.
     is_stalled: AtomicBool,
     ended: Mutex<bool>,
@@ -133,7 +133,7 @@ impl WriteQueue {
         if let Err(failure) = &outcome {
             self.fail_with(failure.clone());
         }
-        self.fullness.passed();
+        self.disk_full.passed();
         self.commits.fetch_add(1, Ordering::Relaxed);
         let mut bytes = 0;
         for write in group {
@@ -149,22 +149,22 @@ impl WriteQueue {
     }
 
     /// Records that the disk is full. Returns false if the engine is closed and the write should not be retried.
-    pub(super) fn note_full(&self, why: &str) -> bool {
-        self.fullness.begin(why);
+    pub(super) fn record_disk_full(&self, why: &str) -> bool {
+        self.disk_full.begin(why);
         // Producers must not wait for disk space, which may take a long time, so they are woken and their requests are
         // rejected.
         self.drained.notify_waiters();
-        !self.fullness.has_ended()
+        !self.disk_full.has_ended()
     }
 
     /// Pauses before a retry on a full disk; false if the engine is closed. Blocking.
     pub(super) fn wait_for_disk_space(&self, why: &str) -> bool {
-        self.note_full(why) && self.fullness.wait(why)
+        self.record_disk_full(why) && self.disk_full.wait(why)
     }
 
     /// True while writes are blocked on a full disk.
     pub(super) fn is_full(&self) -> bool {
-        self.fullness.is_full()
+        self.disk_full.is_full()
     }
 
     /// The error with which the write queue has failed, if any.
@@ -265,7 +265,7 @@ impl WriteQueue {
     /// Stops accepting writes. Queued writes are still committed.
     pub(super) fn close(&self) {
         self.queue.lock().closed = true;
-        self.fullness.end();
+        self.disk_full.end();
         self.filled.notify_all();
         let task = self.queue.lock().task.take();
         task.into_iter().for_each(Waker::wake);

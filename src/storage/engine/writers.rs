@@ -17,13 +17,13 @@ use tokio::time::Instant;
 
 use super::commit_delay::CommitDelay;
 use super::direct::Appender;
-use super::full::{FULL_DISK_PAUSE, Failure, retry_while_full};
+use super::full::{FULL_DISK_BACKOFF, Failure, retry_while_full};
 use super::io_budget::{SLOW_DISK, latency_of};
 use super::memory::MemoryDisk;
 use super::store::{PlacedCommit, Store};
 use super::write::{StorageFailure, Write};
 use super::write_queue::WriteQueue;
-use ottla_base::env::{Env, run_vital};
+use ottla_base::env::{Env, run_critical};
 
 /// The maximum number of commits in flight.
 const IN_FLIGHT_MAX: u32 = 5;
@@ -40,7 +40,7 @@ const HEAVY_SPACING_MAX: Duration = Duration::from_millis(20);
 
 /// The state owned by the thread that takes the next commit.
 #[derive(Default)]
-struct Taking {
+struct CommitDequeueState {
     delay: CommitDelay,
     /// The number of commits taken so far, and when the last one was.
     taken: u64,
@@ -61,7 +61,7 @@ struct WriterThreads {
     env: Env,
     write_queue: Arc<WriteQueue>,
     store: Arc<Store>,
-    taking: Mutex<Taking>,
+    taking: Mutex<CommitDequeueState>,
     finished: Mutex<Finished>,
     turn_passed: Condvar,
 }
@@ -106,7 +106,7 @@ fn finish(write_queue: &WriteQueue, store: &Store) {
 
 impl WriterThreads {
     fn run_supervised(self: &Arc<Self>) {
-        if let Err(why) = run_vital(&self.env, "disk writer", || self.run()) {
+        if let Err(why) = run_critical(&self.env, "disk writer", || self.run()) {
             self.write_queue.fail_with(StorageFailure(why));
         }
     }
@@ -188,7 +188,7 @@ impl WriterThreads {
     }
 
     /// Lets another thread take the next commit.
-    fn hand_over(self: &Arc<Self>, mut taking: MutexGuard<'_, Taking>) {
+    fn hand_over(self: &Arc<Self>, mut taking: MutexGuard<'_, CommitDequeueState>) {
         taking.others.get_or_insert_with(|| {
             let (running, ended) = mpsc::channel();
             for _ in 1..IN_FLIGHT_MAX {
@@ -303,8 +303,8 @@ impl WriterTask {
     async fn retry(&self, mut attempt: impl FnMut() -> Result<(), Failure>) -> Result<(), StorageFailure> {
         loop {
             match attempt() {
-                Err(Failure::DiskFull(why, _)) if self.write_queue.note_full(&why) => {
-                    self.env.sleep(FULL_DISK_PAUSE).await
+                Err(Failure::DiskFull(why, _)) if self.write_queue.record_disk_full(&why) => {
+                    self.env.sleep(FULL_DISK_BACKOFF).await
                 }
                 outcome => return Ok(outcome?),
             }

@@ -2,16 +2,16 @@
 
 use super::*;
 use crate::append_origin::AppendOrigin;
-use crate::compaction::DirtRules;
+use crate::compaction::CleanableRules;
 use crate::dirs::{DataDir, DirOptions};
 use crate::engine::{EngineOptions, MemoryDisk, Write};
-use crate::key_offsets::KeyOffsets;
+use crate::key_offsets::OffsetMap;
 use crate::keys::{self, Family};
-use crate::log::{FollowerBatches, FollowerRefused, Incoming, PartitionLog, ReadFailure};
+use crate::log::{FollowerAppendError, FollowerBatches, Incoming, PartitionLog, ReadFailure};
 use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{KafkaUuid, Offset};
-use ottla_encryption::{RingPlace, RootKeys};
+use ottla_encryption::{KeyRingLocation, RootKeys};
 use ottla_records::clean::Horizon;
 use ottla_records::{BatchBuilder, BatchHeader, Checked, crc_matches};
 
@@ -40,7 +40,7 @@ fn unhex(text: &str) -> Bytes {
 fn golden_ring(folder: &tempfile::TempDir) -> KeyRing {
     let path = folder.path().join("ring");
     std::fs::write(&path, unhex(GOLDEN_RING)).unwrap();
-    let place = RingPlace::File { path, directories: Vec::new() };
+    let place = KeyRingLocation::File { path, directories: Vec::new() };
     KeyRing::open(&RootKeys::from_lines(GOLDEN_ROOT).unwrap(), place).unwrap().unwrap()
 }
 
@@ -119,7 +119,7 @@ impl Rig {
         self.log.append_leader(incoming, 0, |_| {}).map(drop)
     }
 
-    fn follow(&mut self, batch: Bytes) -> Result<Offset, FollowerRefused> {
+    fn follow(&mut self, batch: Bytes) -> Result<Offset, FollowerAppendError> {
         self.log.append_follower(FollowerBatches::check(batch, 0)?, (0, 0, -1), |_| {})
     }
 
@@ -178,9 +178,9 @@ async fn compaction_stores_what_it_rewrites_encrypted() {
     let mut rig = Rig::new(&ring());
     [batch(0, "ab"), batch(2, "a"), batch(3, "z")].into_iter().for_each(|batch| rig.append(batch).unwrap());
     rig.stored().await;
-    let dirt = rig.log.dirt(&DirtRules { segment_bytes: 1, segment_ms: i64::MAX, lag_ms_min: 0 }, 4, 0);
+    let dirt = rig.log.dirt(&CleanableRules { segment_bytes: 1, segment_ms: i64::MAX, lag_ms_min: 0 }, 4, 0);
     let mut pass =
-        rig.log.pass(dirt, Horizon { now_ms: 0, delete_retention_ms: 0 }, KeyOffsets::new(1 << 10, 0.9, [1, 2]));
+        rig.log.pass(dirt, Horizon { now_ms: 0, delete_retention_ms: 0 }, OffsetMap::new(1 << 10, 0.9, [1, 2]));
     pass.dirty_chunks().iter().for_each(|chunk| assert_eq!(pass.learn(chunk), Ok(true)));
     for chunk in pass.chunks() {
         rig.log.replace(pass.rewrite(&chunk).unwrap(), -1, |_| {}).unwrap();
@@ -197,7 +197,7 @@ async fn without_its_key_a_topic_takes_nothing_and_says_why_it_gives_nothing() {
     rig.append(batch(0, "a")).unwrap();
     rig.directory.log_keys().want(ID.topic, Some(1));
     assert_eq!(rig.append(batch(1, "b")), Err(ErrorCode::KafkaStorageError));
-    assert_eq!(rig.follow(batch(1, "b")), Err(FollowerRefused::Storage(ErrorCode::KafkaStorageError)));
+    assert_eq!(rig.follow(batch(1, "b")), Err(FollowerAppendError::Storage(ErrorCode::KafkaStorageError)));
     ring.prepare(&[(ID.topic, 1)]).unwrap();
     rig.append(batch(1, "b")).unwrap();
     ring.retire(ID.topic, 1).unwrap();
@@ -215,7 +215,7 @@ async fn an_envelope_from_outside_is_never_stored() {
     for generation in [Some(0), None] {
         rig.directory.log_keys().want(ID.topic, generation);
         assert_eq!(rig.append(envelope.clone()), Err(ErrorCode::CorruptMessage));
-        assert!(matches!(rig.follow(envelope.clone()), Err(FollowerRefused::Unsound(_))));
+        assert!(matches!(rig.follow(envelope.clone()), Err(FollowerAppendError::Unsound(_))));
     }
     assert!(rig.stored().await.is_empty());
 }

@@ -24,7 +24,7 @@ impl PartitionLog {
     /// Removes the producers that have no open transaction and for which `is_kept` returns false.
     pub fn keep_only_producers(&mut self, is_kept: impl Fn(ProducerId) -> bool) -> Result<(), StorageFailure> {
         let mut write = Write::new();
-        for producer in self.producers.keep_only(is_kept) {
+        for producer in self.producers.retain_only(is_kept) {
             write.delete(Family::State, keys::producer(self.number, producer));
         }
         self.home.engine.submit(write)

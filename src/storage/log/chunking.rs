@@ -7,22 +7,22 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use super::{CHUNK_BYTES, LogHome, PartitionLog};
+use super::{CHUNK_BYTES, LogDirContext, PartitionLog};
 use crate::engine::{StorageFailure, Write};
 use crate::keys::{self, Family, LogNumber, RowKind};
 use crate::retention::Chunk;
 use ottla_base::ids::Offset;
 use ottla_records::BatchHeader;
 
-/// A merged chunk holds at most `1 / JOINED_SHARE` of its log, which bounds the error of size-based retention.
-const JOINED_SHARE: u64 = 32;
-const JOINED_BYTES_MAX: u64 = 256 << 20;
+/// A merged chunk holds at most `1 / MERGED_DIVISOR` of its log, which bounds the error of size-based retention.
+const MERGED_DIVISOR: u64 = 32;
+const MERGED_BYTES_MAX: u64 = 256 << 20;
 /// Larger chunks are split before they are compacted.
 const COMPACTED_BYTES_MAX: u64 = 8 << 20;
 
 /// The disk read for a change of one chunk, to be run outside the partition's lock.
 pub struct ChunkRead {
-    home: Arc<LogHome>,
+    home: Arc<LogDirContext>,
     number: LogNumber,
     chunk: Chunk,
 }
@@ -40,7 +40,7 @@ impl PartitionLog {
         (bytes_max, span_ms): (u64, i64),
         high_watermark: Offset,
     ) -> Result<(), StorageFailure> {
-        let bytes_max = bytes_max.min(JOINED_BYTES_MAX).min(self.state.bytes / JOINED_SHARE);
+        let bytes_max = bytes_max.min(MERGED_BYTES_MAX).min(self.state.bytes / MERGED_DIVISOR);
         if bytes_max < 2 * CHUNK_BYTES {
             return Ok(());
         }

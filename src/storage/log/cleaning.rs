@@ -7,9 +7,11 @@
 use std::collections::BTreeMap;
 
 use super::{CHUNK_BYTES, PartitionLog};
-use crate::compaction::{self, Dirt, DirtRules, LastOfProducer, Pass, PassStart, Rewrite};
+use crate::compaction::{
+    self, CleanableRange, CleanableRules, CleanerPass, CleanerPassInput, ProducerLastRecord, Rewrite,
+};
 use crate::engine::{StorageFailure, Write};
-use crate::key_offsets::KeyOffsets;
+use crate::key_offsets::OffsetMap;
 use crate::keys::{self, Family, RowKind};
 use crate::{retention::Chunk, state};
 use ottla_base::ids::{Offset, WallMillis};
@@ -17,7 +19,7 @@ use ottla_records::clean::Horizon;
 
 impl PartitionLog {
     /// The range that is cleanable now; `stable` is the last stable offset.
-    pub fn dirt(&self, rules: &DirtRules, stable: Offset, now_ms: WallMillis) -> Dirt {
+    pub fn dirt(&self, rules: &CleanableRules, stable: Offset, now_ms: WallMillis) -> CleanableRange {
         let from = if self.cleaned_to > self.state.log_end { 0 } else { self.cleaned_to };
         let live = self.closed.iter().chain([&self.state.open]).filter(|chunk| chunk.bytes > 0);
         compaction::dirt(live.copied(), rules, from.max(self.state.log_start), stable, now_ms)
@@ -29,15 +31,17 @@ impl PartitionLog {
     }
 
     /// Begins a pass over `dirt`, which [`PartitionLog::dirt`] has just found.
-    pub fn pass(&self, dirt: Dirt, horizon: Horizon, keys: KeyOffsets) -> Pass {
+    pub fn pass(&self, dirt: CleanableRange, horizon: Horizon, keys: OffsetMap) -> CleanerPass {
         let chunks = self.closed.iter().filter(|chunk| chunk.next_offset <= dirt.up_to).copied().collect();
         let producers: BTreeMap<_, _> = self
             .producers
             .iter()
-            .map(|(id, producer)| (id, LastOfProducer { data_offset: producer.last_offset(), epoch: producer.epoch }))
+            .map(|(id, producer)| {
+                (id, ProducerLastRecord { data_offset: producer.last_offset(), epoch: producer.epoch })
+            })
             .collect();
-        let start = PassStart { dirt, log_start: self.state.log_start, chunks, producers };
-        Pass::new(self.home.engine.clone(), self.number, start, horizon, keys).with_cipher(self.cipher())
+        let start = CleanerPassInput { dirt, log_start: self.state.log_start, chunks, producers };
+        CleanerPass::new(self.home.engine.clone(), self.number, start, horizon, keys).with_cipher(self.cipher())
     }
 
     /// Writes a compacted chunk; `done` is called when it is on disk. A small chunk is merged into the previous one if

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{ChunkTiming, LogHome, PartitionLog};
+use super::{ChunkTiming, LogDirContext, PartitionLog};
 use crate::aborted::AbortedTransactions;
 use crate::append_origin::AppendOrigin;
 use crate::engine::{StorageFailure, Write};
@@ -30,7 +30,7 @@ const REPLAYED_BYTES_MAX: u64 = 64 << 20;
 
 /// Why batches of a leader were not appended.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum FollowerRefused {
+pub enum FollowerAppendError {
     /// The batches are corrupt or invalid, for the given reason. Fetching them again may help.
     Unsound(String),
     /// The batches begin before the end of this log.
@@ -48,7 +48,7 @@ pub struct FollowerBatches {
 impl FollowerBatches {
     /// Splits and validates fetched bytes. Batches with a leader epoch after `epoch`, that of the fetch, are dropped
     /// (KAFKA-18723), and so is an incomplete last batch.
-    pub fn check(fetched: Bytes, epoch: LeaderEpoch) -> Result<FollowerBatches, FollowerRefused> {
+    pub fn check(fetched: Bytes, epoch: LeaderEpoch) -> Result<FollowerBatches, FollowerAppendError> {
         let mut sound: Vec<(BatchHeader, Bytes, Option<EndMarker>)> = Vec::new();
         let mut end = 0;
         let mut newest = 0;
@@ -56,13 +56,13 @@ impl FollowerBatches {
             let (header, batch) = match batch {
                 Ok(whole) => whole,
                 Err(BatchError::Truncated) if !sound.is_empty() => break,
-                Err(error) => return Err(FollowerRefused::Unsound(error.to_string())),
+                Err(error) => return Err(FollowerAppendError::Unsound(error.to_string())),
             };
             if header.leader_epoch > epoch {
                 break;
             }
             let wrong =
-                |what: &str| FollowerRefused::Unsound(format!("batch at offset {}: {what}", header.base_offset));
+                |what: &str| FollowerAppendError::Unsound(format!("batch at offset {}: {what}", header.base_offset));
             if header.magic != MAGIC || header.base_offset < end || header.last_offset_delta < 0 {
                 return Err(wrong("invalid offsets or unsupported magic byte in the batch header"));
             }
@@ -84,8 +84,8 @@ impl FollowerBatches {
     }
 
     /// Removes erased records from the batches.
-    pub fn without(mut self, erasures: &Erasures) -> Result<FollowerBatches, FollowerRefused> {
-        let unsound = |error: BatchError| FollowerRefused::Unsound(error.to_string());
+    pub fn without(mut self, erasures: &Erasures) -> Result<FollowerBatches, FollowerAppendError> {
+        let unsound = |error: BatchError| FollowerAppendError::Unsound(error.to_string());
         for (header, batch, _) in self.all.iter_mut().filter(|(_, batch, _)| erasures.may_change(batch)) {
             if let Some(filtered) = erasures.filter(batch, &mut Default::default()).map_err(unsound)? {
                 (*header, *batch) = (BatchHeader::parse(&filtered).map_err(unsound)?, filtered);
@@ -111,7 +111,7 @@ impl FollowerBatches {
 
 /// Where a log is to be truncated, and what has to be read first.
 pub struct TruncationPlan {
-    home: Arc<LogHome>,
+    home: Arc<LogDirContext>,
     number: LogNumber,
     to: Offset,
     log_end: Offset,
@@ -142,17 +142,17 @@ impl PartitionLog {
         batches: FollowerBatches,
         (high_watermark, now_ms, chunk_ms_max): (Offset, WallMillis, i64),
         done: impl FnOnce(Result<(), StorageFailure>) + Send + 'static,
-    ) -> Result<Offset, FollowerRefused> {
+    ) -> Result<Offset, FollowerAppendError> {
         let Some((first, ..)) = batches.all.first() else { return Ok(self.state.log_end) };
         if self.home.engine.failure().is_some() {
-            return Err(FollowerRefused::Storage(ErrorCode::KafkaStorageError));
+            return Err(FollowerAppendError::Storage(ErrorCode::KafkaStorageError));
         }
         self.check_fit(first)?;
         // Batches that may use the disk reserve on the leader may also use it on followers.
         let is_from_coordinator = batches.is_internal || batches.all.iter().all(|(.., marker)| marker.is_some());
         let origin = if is_from_coordinator { AppendOrigin::Coordinator } else { AppendOrigin::Replication };
-        self.home.check_space(origin).map_err(|_| FollowerRefused::Storage(ErrorCode::KafkaStorageError))?;
-        let key = self.wanted_key().map_err(FollowerRefused::Storage)?;
+        self.home.check_space(origin).map_err(|_| FollowerAppendError::Storage(ErrorCode::KafkaStorageError))?;
+        let key = self.encryption_key().map_err(FollowerAppendError::Storage)?;
         let mut write = Write::new();
         let mut producers = BTreeSet::new();
         let mut epochs_changed = false;
@@ -166,7 +166,7 @@ impl PartitionLog {
             epochs_changed |= self.epochs.assign(header.leader_epoch, header.base_offset.max(self.state.log_start));
             self.put_batch(header, batch, key.as_ref(), ChunkTiming { now_ms, chunk_ms_max }, &mut write);
             if !sabotage::on(sabotage::ProducersNotFollowed) {
-                self.note_producer(header, *marker, now_ms, &mut write);
+                self.update_producer(header, *marker, now_ms, &mut write);
             }
             if header.has_producer() {
                 producers.insert(header.producer_id);
@@ -181,20 +181,20 @@ impl PartitionLog {
         self.state.high_watermark = high_watermark.min(self.state.log_end);
         self.put_state(&mut write);
         let submitted = self.home.engine.submit(write.when_done(done));
-        submitted.map_err(|_| FollowerRefused::Storage(ErrorCode::KafkaStorageError))?;
+        submitted.map_err(|_| FollowerAppendError::Storage(ErrorCode::KafkaStorageError))?;
         Ok(self.state.log_end)
     }
 
-    fn check_fit(&mut self, first: &BatchHeader) -> Result<(), FollowerRefused> {
+    fn check_fit(&mut self, first: &BatchHeader) -> Result<(), FollowerAppendError> {
         let log_end = self.state.log_end;
         if let Some(latest) = self.epochs.latest().filter(|latest| first.leader_epoch < *latest) {
             let why = format!("leader epoch {} is lower than the latest epoch {latest}", first.leader_epoch);
-            return Err(FollowerRefused::Unsound(why));
+            return Err(FollowerAppendError::Unsound(why));
         }
         // An empty log may begin inside a batch: DeleteRecords moves the leader's start there.
         let begins_inside = self.state.log_start == log_end && first.next_offset() > log_end;
         if first.base_offset < log_end && !begins_inside {
-            return Err(FollowerRefused::Overlap { base: first.base_offset, log_end });
+            return Err(FollowerAppendError::Overlap { base: first.base_offset, log_end });
         }
         if begins_inside {
             self.state.open.base_offset = self.state.open.base_offset.min(first.base_offset);
@@ -290,7 +290,7 @@ impl PartitionLog {
                 None => write.delete(Family::State, keys::producer(self.number, producer)),
             }
         }
-        self.forget_cleaned(to, &mut write);
+        self.truncate_cleaned(to, &mut write);
         self.home.tail.forget(self.number);
         write.delete_range(Family::Batches, (keys::batch(self.number, to), keys::batches_end(self.number)));
         self.aborted.truncate(to);
@@ -337,7 +337,7 @@ impl PartitionLog {
         self.producers.iter().for_each(|(id, _)| self.put_producer(id, &mut write));
         self.aborted = AbortedTransactions::default();
         self.epochs = super::Epochs::default();
-        self.forget_cleaned(0, &mut write);
+        self.truncate_cleaned(0, &mut write);
         self.home.tail.forget(self.number);
         self.put_epochs(&mut write);
         self.put_state(&mut write);
@@ -345,7 +345,7 @@ impl PartitionLog {
     }
 
     /// Lowers the first dirty offset to `to` after a truncation.
-    fn forget_cleaned(&mut self, to: Offset, write: &mut Write) {
+    fn truncate_cleaned(&mut self, to: Offset, write: &mut Write) {
         if self.cleaned_to > to {
             self.cleaned_to = to;
             write.put(Family::State, keys::of_log(RowKind::Cleaned, self.number), state::encode_cleaned(to));
@@ -354,7 +354,7 @@ impl PartitionLog {
 }
 
 /// Marks batches as those of an internal topic, which may use half of the disk reserve.
-pub fn of_internal_topic(batches: FollowerBatches) -> FollowerBatches {
+pub fn mark_internal(batches: FollowerBatches) -> FollowerBatches {
     FollowerBatches { is_internal: true, ..batches }
 }
 

@@ -12,7 +12,7 @@ use ottla_base::ids::{KafkaUuid, Offset};
 use ottla_records::BatchHeader;
 
 /// The resources that all logs of a data directory share.
-pub struct LogHome {
+pub struct LogDirContext {
     /// The id of the directory.
     pub directory: KafkaUuid,
     pub engine: Engine,
@@ -20,7 +20,7 @@ pub struct LogHome {
     pub reserve: Arc<Reserve>,
 }
 
-impl LogHome {
+impl LogDirContext {
     /// The start of the batch of a log that holds `offset`; `offset` itself if that is between two batches. Blocking.
     pub(super) fn batch_start(&self, log: LogNumber, offset: Offset) -> Result<Offset, StorageFailure> {
         let Some(before) = offset.checked_sub(1).filter(|&before| before >= 0) else { return Ok(offset) };

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::reading::{ReadFailure, visit_aborted};
-use super::{Batches, CHUNK_BYTES, ColdRead, LogHome, PartitionLog};
+use super::{Batches, CHUNK_BYTES, ColdRead, LogDirContext, PartitionLog};
 use crate::aborted::AbortedTransaction;
 use crate::append_origin::AppendOrigin;
 use crate::engine::{StorageFailure, Write};
@@ -27,7 +27,7 @@ use ottla_records::{BatchHeader, NO_TIMESTAMP};
 /// Bytes that are copied in one step.
 const STEP_BYTES: usize = 1 << 20;
 /// Bytes that may be copied under the partition's lock, to catch up with a log that is written continuously.
-const REST_BYTES_MAX: usize = 1 << 20;
+const CATCH_UP_BYTES_MAX: usize = 1 << 20;
 
 /// The next step of a future log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -97,7 +97,7 @@ impl Copied {
 
 /// The disk read of one copy step, to be run outside the partition's lock.
 pub struct CopyRead {
-    home: Arc<LogHome>,
+    home: Arc<LogDirContext>,
     number: LogNumber,
     id: TopicIdPartition,
     epochs: Epochs,
@@ -143,7 +143,7 @@ impl CopyRead {
 impl PartitionLog {
     /// Creates an empty future log under a new log number, to copy the log in the directory `from`.
     pub fn create_future(
-        home: Arc<LogHome>,
+        home: Arc<LogDirContext>,
         number: LogNumber,
         id: TopicIdPartition,
         from: KafkaUuid,
@@ -151,7 +151,7 @@ impl PartitionLog {
     ) -> PartitionLog {
         let mut log = PartitionLog::create(home, number, id, write);
         log.role = LogRole::Future { from };
-        log.put_standing(write);
+        log.put_role(write);
         log
     }
 
@@ -170,7 +170,7 @@ impl PartitionLog {
         to: KafkaUuid,
         done: impl FnOnce(Result<(), StorageFailure>) + Send + 'static,
     ) -> Result<(), StorageFailure> {
-        self.stand(LogRole::Leaving { to }, done)
+        self.switch_role(LogRole::Leaving { to }, done)
     }
 
     /// Marks the log as the partition's current log, regardless of copies elsewhere.
@@ -178,21 +178,21 @@ impl PartitionLog {
         &mut self,
         done: impl FnOnce(Result<(), StorageFailure>) + Send + 'static,
     ) -> Result<(), StorageFailure> {
-        self.stand(LogRole::Settled, done)
+        self.switch_role(LogRole::Settled, done)
     }
 
-    fn stand(
+    fn switch_role(
         &mut self,
         role: LogRole,
         done: impl FnOnce(Result<(), StorageFailure>) + Send + 'static,
     ) -> Result<(), StorageFailure> {
         self.role = role;
         let mut write = Write::new();
-        self.put_standing(&mut write);
+        self.put_role(&mut write);
         self.home.engine.submit(write.when_done(done))
     }
 
-    fn put_standing(&self, write: &mut Write) {
+    fn put_role(&self, write: &mut Write) {
         let key = keys::of_log(RowKind::Role, self.number);
         match self.role.encode() {
             Some(row) => write.put(Family::State, key, row),
@@ -219,11 +219,11 @@ impl PartitionLog {
         // A miss would grow the tail cache, which is not worthwhile for a copy that is far behind.
         for chunk in self.closed.iter().chain([&self.state.open]).rev().take_while(|chunk| chunk.next_offset > from) {
             bytes += chunk.bytes;
-            if bytes > REST_BYTES_MAX as u64 + 2 * CHUNK_BYTES {
+            if bytes > CATCH_UP_BYTES_MAX as u64 + 2 * CHUNK_BYTES {
                 return None;
             }
         }
-        let batches = self.read(from, to, REST_BYTES_MAX, true).ok()?;
+        let batches = self.read(from, to, CATCH_UP_BYTES_MAX, true).ok()?;
         let rest = Copied::of(from, to, batches, self.aborted.ended_since(from)).ok()?;
         let reached = rest.batches.last().map_or(from, |(header, _)| header.next_offset());
         (reached == to).then_some(rest)
@@ -244,7 +244,7 @@ impl PartitionLog {
             return Ok(false);
         }
         self.home.check_space(AppendOrigin::Replication)?;
-        let key = self.wanted_key()?;
+        let key = self.encryption_key()?;
         let mut write = Write::new();
         if log.compacted && !self.compacted {
             self.put_cleaned(&mut write);
@@ -260,7 +260,7 @@ impl PartitionLog {
             let base = header.base_offset;
             let next = header.next_offset();
             let known = (header.max_timestamp != NO_TIMESTAMP).then_some(header.max_timestamp);
-            let timestamp = known.unwrap_or_else(|| log.arrival_of(base));
+            let timestamp = known.unwrap_or_else(|| log.arrival_time(base));
             let offsets = base.min(self.state.log_end)..next;
             let stored = envelope::store(key.as_ref(), self.state.id, &batch);
             self.extend_chunk(offsets, stored.len() as u64, timestamp, chunk_ms_max, &mut write);
@@ -287,7 +287,7 @@ impl PartitionLog {
     }
 
     /// The arrival time of a batch whose records have no timestamp.
-    fn arrival_of(&self, base: Offset) -> WallMillis {
+    fn arrival_time(&self, base: Offset) -> WallMillis {
         let after = self.closed.partition_point(|chunk| chunk.next_offset <= base);
         self.closed.get(after).map_or(self.state.open.max_timestamp, |chunk| chunk.max_timestamp)
     }
@@ -339,7 +339,7 @@ impl PartitionLog {
         }
         self.adopt_rewritten(log, &mut write);
         self.role = LogRole::Settled;
-        self.put_standing(&mut write);
+        self.put_role(&mut write);
         self.put_state(&mut write);
         self.home.engine.submit(write.when_done(done))
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{CHUNK_BYTES, LogHome, PartitionLog};
+use super::{CHUNK_BYTES, LogDirContext, PartitionLog};
 use crate::aborted::AbortedTransaction;
 use crate::append_origin::AppendOrigin;
 use crate::engine::{StorageFailure, Write};
@@ -32,7 +32,7 @@ pub struct EarlierBatches {
 
 /// The first chunk of a log. It may begin below the log start, and its size may include deleted batches.
 pub struct FirstChunk {
-    home: Arc<LogHome>,
+    home: Arc<LogDirContext>,
     number: LogNumber,
     chunk: Chunk,
     log_start: Offset,
@@ -109,7 +109,7 @@ impl PartitionLog {
             return Err(ErrorCode::OffsetNotAvailable);
         }
         self.home.check_space(AppendOrigin::Replication)?;
-        let key = self.wanted_key()?;
+        let key = self.encryption_key()?;
         let headers: Vec<_> =
             batches.iter().map(|it| BatchHeader::parse(it).map_err(|it| it.code())).collect::<Result<_, _>>()?;
         let mut write = Write::new();

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::home::LogHome;
+use super::home::LogDirContext;
 use crate::aborted::{AbortedSearch, AbortedTransaction};
 use crate::engine::{Engine, RangeRead, StorageFailure, SummarizedRange};
 use crate::envelope;
@@ -24,7 +24,7 @@ use ottla_base::ids::{LeaderEpoch, Offset, TopicIdPartition, WallMillis};
 use ottla_records::BatchHeader;
 
 /// Part of the error message for an envelope that cannot be decrypted.
-const UNOPENED: &str = "cannot be read:";
+const UNDECRYPTABLE: &str = "cannot be read:";
 
 /// The complete batches of one read.
 pub type Batches = Vec<Bytes>;
@@ -66,7 +66,7 @@ impl From<StorageFailure> for ReadFailure {
 
 /// A read that has to go to disk. Run it outside the partition's lock and off the async workers.
 pub struct ColdRead {
-    pub(super) home: Arc<LogHome>,
+    pub(super) home: Arc<LogDirContext>,
     pub(super) number: LogNumber,
     pub(super) id: TopicIdPartition,
     pub(super) epochs: Epochs,
@@ -87,7 +87,7 @@ pub struct FoundRecord {
 
 /// A lookup by timestamp, to be run outside the partition's lock.
 pub struct TimestampLookup {
-    pub(super) home: Arc<LogHome>,
+    pub(super) home: Arc<LogDirContext>,
     pub(super) number: LogNumber,
     pub(super) id: TopicIdPartition,
     pub(super) chunks: Vec<Chunk>,
@@ -183,7 +183,7 @@ impl ColdRead {
     }
 
     fn check(&self, key: &[u8], value: &[u8]) -> Result<BatchHeader, String> {
-        let header = sound_batch(self.number, key, value)?;
+        let header = validate_stored_batch(self.number, key, value)?;
         // The last offset is used because the history starts at the log start, which may be inside the first batch.
         match self.epochs.epoch_of(header.last_offset()) {
             Some(epoch) if epoch != header.leader_epoch => {
@@ -201,13 +201,14 @@ impl ColdRead {
 
 /// True if a read failed because the key of an intact batch was destroyed. No other replica may repair that.
 pub fn has_retired_key(failure: &ReadFailure) -> bool {
-    matches!(failure, ReadFailure::Corrupt(why) if why.contains(UNOPENED) && why.ends_with(ottla_encryption::RETIRED))
+    matches!(failure, ReadFailure::Corrupt(why)
+        if why.contains(UNDECRYPTABLE) && why.ends_with(ottla_encryption::RETIRED))
 }
 
 /// Decrypts a stored batch if it is encrypted. `header` is its stored header.
-fn opened(home: &LogHome, id: TopicIdPartition, header: &BatchHeader, stored: Bytes) -> Result<Bytes, String> {
+fn opened(home: &LogDirContext, id: TopicIdPartition, header: &BatchHeader, stored: Bytes) -> Result<Bytes, String> {
     envelope::open(home.engine.log_keys().ring(), id, stored)
-        .map_err(|error| format!("the batch at offset {} {UNOPENED} {error}", header.base_offset))
+        .map_err(|error| format!("the batch at offset {} {UNDECRYPTABLE} {error}", header.base_offset))
 }
 
 /// Visits the aborted transactions of a log whose markers lie in `offsets`, in order, until `visit` returns false.
@@ -234,7 +235,7 @@ pub(crate) fn visit_aborted(
 
 /// Checks that a stored value is the batch that its key names, and that its CRC matches. The CRC does not cover the
 /// leader epoch: see [`Epochs`].
-pub(crate) fn sound_batch(number: LogNumber, key: &[u8], value: &[u8]) -> Result<BatchHeader, String> {
+pub(crate) fn validate_stored_batch(number: LogNumber, key: &[u8], value: &[u8]) -> Result<BatchHeader, String> {
     let base = keys::base_of_batch(number, key)
         .ok_or_else(|| format!("a batch has a malformed RocksDB index entry (partition storage ID {number})"))?;
     let header = BatchHeader::parse(value)
@@ -312,7 +313,7 @@ impl TimestampLookup {
         let range = (keys::batch(self.number, chunk.base_offset), keys::batch(self.number, chunk.next_offset));
         let mut broken = None;
         self.home.engine.batches_since(range, since, &mut |key, value| {
-            let goes_on = sound_batch(self.number, key, &value).and_then(|header| {
+            let goes_on = validate_stored_batch(self.number, key, &value).and_then(|header| {
                 let is_deleted = header.next_offset() <= self.log_start;
                 Ok(is_deleted || visit(&header, &opened(&self.home, self.id, &header, value)?))
             });

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::rewriting::RewrittenRun;
-use super::{LogHome, PartitionLog, visit_aborted};
+use super::{LogDirContext, PartitionLog, visit_aborted};
 use crate::append_origin::AppendOrigin;
 use crate::engine::{StorageFailure, StoredBatch, Write};
 use crate::envelope::{self, ENVELOPE_BYTES};
@@ -52,7 +52,7 @@ impl DamagedExtent {
 
 /// What a repair needs to know of a log, outside the partition's lock. The log must be on disk up to its end.
 pub struct LogSnapshot {
-    home: Arc<LogHome>,
+    home: Arc<LogDirContext>,
     number: LogNumber,
     cipher: LogCipher,
     epochs: Epochs,
@@ -101,7 +101,7 @@ impl LogSnapshot {
                 reached = self.inspect_range(suspect.start.max(reached).max(0)..suspect.end, &mut found)?;
             }
         }
-        self.home.engine.forget_verifications();
+        self.home.engine.clear_verifications();
         Ok(found)
     }
 
@@ -271,7 +271,7 @@ impl Splice {
             log.put_cleaned(&mut write);
         }
         if key_id.is_none() {
-            log.note_plain(&mut write);
+            log.record_plaintext(&mut write);
         }
         for marker in spent_markers {
             write.delete(Family::State, keys::numbered(RowKind::Aborted, log.number, marker));
@@ -292,7 +292,7 @@ impl Splice {
 /// Reserves `bytes` on the disk of `log` for a background writer. If this fails, dead bytes are reclaimed first, and a
 /// later call may succeed.
 pub fn claim_space(log: &PartitionLog, bytes: u64) -> bool {
-    let LogHome { engine, reserve, .. } = &*log.home;
+    let LogDirContext { engine, reserve, .. } = &*log.home;
     bytes == 0 || (!engine.is_full() && reserve.claim(bytes, engine.file_bytes()))
 }
 

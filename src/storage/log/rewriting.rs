@@ -10,13 +10,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{CHUNK_BYTES, LogHome, PartitionLog, sound_batch};
+use super::{CHUNK_BYTES, LogDirContext, PartitionLog, validate_stored_batch};
 use crate::append_origin::AppendOrigin;
 use crate::engine::{StorageFailure, Write};
 use crate::keys::{self, Family, LogNumber, RowKind};
 use crate::log_keys::LogCipher;
 use crate::retention::Chunk;
-use crate::rewrite_progress::{RewriteGoal, RewritePass, RewriteProgress};
+use crate::rewrite_progress::{RewritePass, RewriteProgress, RewriteTarget};
 use ottla_base::ids::Offset;
 use ottla_records::{Erasures, RemovedRecords};
 
@@ -25,7 +25,7 @@ const UNSTORED_STEPS_MAX: u32 = 64;
 
 /// The disk read of one step, to be run outside the partition's lock.
 pub struct RewriteRead {
-    home: Arc<LogHome>,
+    home: Arc<LogDirContext>,
     number: LogNumber,
     cipher: LogCipher,
     from: Offset,
@@ -62,7 +62,7 @@ impl PartitionLog {
     }
 
     /// Begins a pass, unless one is in progress. The removed-record counts of jobs below `oldest_open` are discarded.
-    pub fn begin_rewrite(&mut self, goal: RewriteGoal, oldest_open: u32) -> RewritePass {
+    pub fn begin_rewrite(&mut self, goal: RewriteTarget, oldest_open: u32) -> RewritePass {
         let progress = self.rewritten.get_or_insert_default();
         let up_to = self.state.log_end;
         progress.removed.retain(|order, _| *order >= oldest_open);
@@ -138,14 +138,14 @@ impl PartitionLog {
     /// Records the log's target state; call it before the log appends a batch under that state. A log that has never
     /// had a batch reaches the goal immediately. A log that stores plaintext batches from now on no longer counts as
     /// encrypted.
-    pub fn aim_at(&mut self, goal: RewriteGoal) -> Result<(), StorageFailure> {
+    pub fn aim_at(&mut self, goal: RewriteTarget) -> Result<(), StorageFailure> {
         let is_new = self.state.log_end == 0 && self.rewritten.is_none();
         self.change_rewritten(|progress| {
             if is_new {
                 progress.reached = goal;
                 progress.is_wholly_encrypted = goal.is_encrypted;
             } else if !goal.is_encrypted {
-                progress.forget_encryption();
+                progress.mark_plaintext();
             }
         })
     }
@@ -159,8 +159,8 @@ impl PartitionLog {
     }
 
     /// Records that `write` stores an unencrypted batch, which may happen before [`PartitionLog::aim_at`] is called.
-    pub(super) fn note_plain(&mut self, write: &mut Write) {
-        if self.rewritten.as_mut().is_some_and(|progress| progress.forget_encryption()) {
+    pub(super) fn record_plaintext(&mut self, write: &mut Write) {
+        if self.rewritten.as_mut().is_some_and(|progress| progress.mark_plaintext()) {
             self.put_rewritten(write);
         }
     }
@@ -211,7 +211,7 @@ impl RewriteRead {
         let mut broken = None;
         let range = (keys::batch(self.number, from), keys::batch(self.number, to));
         let visited = self.home.engine.scan(Family::Batches, range, &mut |key, stored| {
-            let taken = sound_batch(self.number, key, &stored).and_then(|header| {
+            let taken = validate_stored_batch(self.number, key, &stored).and_then(|header| {
                 if run.bytes_before >= CHUNK_BYTES {
                     run.to = header.base_offset;
                     return Ok(false);

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use super::{Chunk, LogHome, PartitionLog};
+use super::{Chunk, LogDirContext, PartitionLog};
 use crate::aborted::AbortedTransactions;
 use crate::engine::StorageFailure;
 use crate::epochs::Epochs;
@@ -31,7 +31,7 @@ struct LogRows {
 
 impl PartitionLog {
     /// Loads every log of a directory. Blocking.
-    pub fn open_all(home: &Arc<LogHome>) -> Result<Vec<PartitionLog>, StorageFailure> {
+    pub fn open_all(home: &Arc<LogDirContext>) -> Result<Vec<PartitionLog>, StorageFailure> {
         let mut rows = LogRows::read(home)?;
         let mut logs = Vec::new();
         visit(home, RowKind::Log, "state", &mut |number, _, row| {
@@ -44,7 +44,7 @@ impl PartitionLog {
 }
 
 impl LogRows {
-    fn read(home: &LogHome) -> Result<LogRows, StorageFailure> {
+    fn read(home: &LogDirContext) -> Result<LogRows, StorageFailure> {
         let mut rows = LogRows::default();
         let LogRows { epochs, producers, aborted, closed, cleaned_to, roles, rewritten } = &mut rows;
         visit(home, RowKind::Epochs, "epochs", &mut |log, _, row| {
@@ -71,7 +71,7 @@ impl LogRows {
         Ok(rows)
     }
 
-    fn log(&mut self, home: Arc<LogHome>, number: LogNumber, state: LogState) -> PartitionLog {
+    fn log(&mut self, home: Arc<LogDirContext>, number: LogNumber, state: LogState) -> PartitionLog {
         let cleaned_to = self.cleaned_to.remove(&number);
         let mut producers = self.producers.remove(&number).unwrap_or_default();
         producers.release_completed(state.high_watermark.max(state.log_start));
@@ -94,7 +94,7 @@ impl LogRows {
 }
 
 /// The logs that have rows of a kind. There may be very many such rows, so only the first of each log is read.
-fn logs_with(home: &LogHome, kind: RowKind) -> Result<BTreeSet<LogNumber>, StorageFailure> {
+fn logs_with(home: &LogDirContext, kind: RowKind) -> Result<BTreeSet<LogNumber>, StorageFailure> {
     let (mut from, end) = keys::kind_range(kind);
     let mut found = BTreeSet::new();
     loop {
@@ -113,7 +113,7 @@ fn logs_with(home: &LogHome, kind: RowKind) -> Result<BTreeSet<LogNumber>, Stora
 type VisitRow<'a> = dyn FnMut(LogNumber, &[u8], &[u8]) -> bool + 'a;
 
 /// Visits every row of a kind.
-fn visit(home: &LogHome, kind: RowKind, what: &str, take: &mut VisitRow<'_>) -> Result<(), StorageFailure> {
+fn visit(home: &LogDirContext, kind: RowKind, what: &str, take: &mut VisitRow<'_>) -> Result<(), StorageFailure> {
     let mut broken = None;
     home.engine.scan(Family::State, keys::kind_range(kind), &mut |key, row| {
         let log = keys::log_of(key);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::*;
 use crate::engine::{Engine, EngineOptions, MemoryDisk};
 use crate::reserve::Reserve;
-use crate::rewrite_progress::RewriteGoal;
+use crate::rewrite_progress::RewriteTarget;
 use crate::tail::TailCache;
 use ottla_base::env::Env;
 use ottla_records::BatchBuilder;
@@ -22,11 +22,11 @@ struct Rig {
     high_watermark: Offset,
 }
 
-fn home(disk: &MemoryDisk) -> Arc<LogHome> {
+fn home(disk: &MemoryDisk) -> Arc<LogDirContext> {
     let engine = Engine::in_memory(&Env::real(), disk, &OPTIONS);
     let tail = Arc::new(TailCache::new(1 << 20));
     let reserve = Arc::new(Reserve::new(0));
-    Arc::new(LogHome { directory: KafkaUuid(1), engine, tail, reserve })
+    Arc::new(LogDirContext { directory: KafkaUuid(1), engine, tail, reserve })
 }
 
 impl Rig {
@@ -177,7 +177,7 @@ async fn a_repeated_marker_is_not_written_again() {
 #[tokio::test]
 async fn a_marker_leaves_a_log_fully_encrypted_and_a_plaintext_record_does_not() {
     let mut rig = Rig::new();
-    rig.log.aim_at(RewriteGoal { is_encrypted: true, ..rig.log.rewritten().reached }).unwrap();
+    rig.log.aim_at(RewriteTarget { is_encrypted: true, ..rig.log.rewritten().reached }).unwrap();
     rig.end(1, true).await;
     let mut rig = rig.reopen();
     assert!(rig.log.rewritten().is_wholly_encrypted);

@@ -1,6 +1,6 @@
 //! Adds the producers in another broker's snapshot to those derived from a log's batches. Pure.
 
-use super::{PastBatch, Producer, Producers};
+use super::{Producer, ProducerBatchMetadata, Producers};
 use ottla_base::ids::{Offset, ProducerId, WallMillis};
 use ottla_records::NO_TIMESTAMP;
 
@@ -35,12 +35,18 @@ impl Producers {
         if producer.epoch == known.epoch && producer.batches.is_empty() && known.last_sequence >= 0 {
             let SnapshotProducer { last_sequence, last_offset, offset_delta, .. } = *known;
             let append_time_ms = NO_TIMESTAMP;
-            producer.batches.push_back(PastBatch { last_sequence, last_offset, offset_delta, append_time_ms });
+            producer.batches.push_back(ProducerBatchMetadata {
+                last_sequence,
+                last_offset,
+                offset_delta,
+                append_time_ms,
+            });
         }
     }
 
-    /// Removes the producers that have no open transaction and for which `is_kept` returns false. Returns their IDs.
-    pub(crate) fn keep_only(&mut self, is_kept: impl Fn(ProducerId) -> bool) -> Vec<ProducerId> {
+    /// Removes the producers that have no open transaction and for which `is_kept` returns false. Returns their
+    /// IDs.
+    pub(crate) fn retain_only(&mut self, is_kept: impl Fn(ProducerId) -> bool) -> Vec<ProducerId> {
         let gone = self.producers.extract_if(.., |id, producer| producer.txn_first_offset.is_none() && !is_kept(*id));
         gone.map(|(id, _)| id).collect()
     }

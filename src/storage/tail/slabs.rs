@@ -20,30 +20,30 @@ const SPARE_SLABS: usize = 2;
 #[derive(Default)]
 pub(super) struct Slabs {
     /// The unused remainder of each slab, oldest first; the last slab is being filled.
-    rests: VecDeque<BytesMut>,
+    remainders: VecDeque<BytesMut>,
 }
 
 impl Slabs {
     /// An empty buffer with capacity `bytes`, which is within [`SHARED_BYTES`]. The cache holds `cached_bytes`.
     pub(super) fn take(&mut self, bytes: usize, cached_bytes: usize) -> BytesMut {
-        let mut slab = self.rests.pop_back_if(|rest| rest.capacity() >= bytes).unwrap_or_else(|| {
-            let unused = self.rests.pop_front_if(|oldest| oldest.try_reclaim(SLAB_BYTES));
+        let mut slab = self.remainders.pop_back_if(|rest| rest.capacity() >= bytes).unwrap_or_else(|| {
+            let unused = self.remainders.pop_front_if(|oldest| oldest.try_reclaim(SLAB_BYTES));
             self.shrink_to(cached_bytes);
             unused.unwrap_or_else(|| BytesMut::with_capacity(SLAB_BYTES))
         });
-        self.rests.push_back(slab.split_off(bytes));
+        self.remainders.push_back(slab.split_off(bytes));
         slab
     }
 
     /// Releases the oldest slabs beyond those that a cache of `cached_bytes` needs. Each is freed with its last batch.
     pub(super) fn shrink_to(&mut self, cached_bytes: usize) {
         let needed = cached_bytes / (SLAB_BYTES - SHARED_BYTES.end()) + SPARE_SLABS;
-        self.rests.drain(..self.rests.len().saturating_sub(needed));
+        self.remainders.drain(..self.remainders.len().saturating_sub(needed));
     }
 
     /// Frees slabs without batches, as when producers have changed to batches of other sizes.
     pub(super) fn free_unused(&mut self) {
-        while self.rests.pop_front_if(|oldest| oldest.try_reclaim(SLAB_BYTES)).is_some() {}
+        while self.remainders.pop_front_if(|oldest| oldest.try_reclaim(SLAB_BYTES)).is_some() {}
     }
 }
 
@@ -69,11 +69,11 @@ mod tests {
                 held.push((number as u8, cached[cached.len() - 1].clone()));
             }
             cached.drain(..cached.len().saturating_sub(100));
-            assert!(slabs.rests.len() <= 4 + SPARE_SLABS);
+            assert!(slabs.remainders.len() <= 4 + SPARE_SLABS);
         }
         assert!(held.iter().all(|(number, batch)| batch.iter().all(|byte| byte == number)));
         drop((cached, held));
         slabs.free_unused();
-        assert!(slabs.rests.is_empty());
+        assert!(slabs.remainders.is_empty());
     }
 }

@@ -2,7 +2,7 @@
 
 use super::config;
 use crate::Bucket;
-use crate::settings::{BucketPlace, Cloud, CredentialSource, WrittenKeys};
+use crate::settings::{BucketLocation, Cloud, CredentialSource, StaticCredentials};
 use ottla_base::env::Env;
 
 /// What every source reads, so that a chain would find something at each step.
@@ -12,7 +12,7 @@ const EVERYTHING: &str = "azure.account=a access.key.id=id secret.access.key=c2V
     AZURE_FEDERATED_TOKEN_FILE=/t AZURE_CLIENT_ID=c AZURE_TENANT_ID=t";
 
 fn chosen(words: &str) -> String {
-    let Ok(Some(BucketPlace::Cloud(place))) = BucketPlace::of(&config(words)) else { return "-".into() };
+    let Ok(Some(BucketLocation::Cloud(place))) = BucketLocation::of(&config(words)) else { return "-".into() };
     match place.source {
         CredentialSource::Keys(keys) => format!("keys:{}", keys.token.or(keys.id).unwrap()),
         CredentialSource::File(path) => format!("file:{}", path.display()),
@@ -76,7 +76,8 @@ fn a_bucket_shows_its_place() {
 
 #[test]
 fn a_file_of_keys_is_a_profile_or_a_script() {
-    let read = |text| WrittenKeys::in_file(Cloud::S3, text).map(|keys| [keys.id, keys.secret].map(Option::unwrap));
+    let read =
+        |text| StaticCredentials::parse_file(Cloud::S3, text).map(|keys| [keys.id, keys.secret].map(Option::unwrap));
     let profiles = "[default]\r\naws_access_key_id = a\r\naws_secret_access_key = b=\r\n[other]\naws_access_key_id = c";
     assert_eq!(read(profiles).unwrap(), ["a", "b="]);
     assert_eq!(read("export AWS_ACCESS_KEY_ID=a\nexport AWS_SECRET_ACCESS_KEY='b'").unwrap(), ["a", "b"]);

@@ -137,14 +137,14 @@ fn topic_records(
     records.extend(added.map(|(index, it)| MetadataRecord::Partition {
         topic: topic.id,
         index,
-        registration: placed(own, it, maintainer),
+        registration: assign_replicas(own, it, maintainer),
     }));
     records
 }
 
 /// Places a partition on those of its brokers that `own` knows. An active in-sync replica, if there is one, becomes the
 /// leader.
-fn placed(own: &ClusterImage, old: &PartitionRegistration, maintainer: BrokerId) -> PartitionRegistration {
+fn assign_replicas(own: &ClusterImage, old: &PartitionRegistration, maintainer: BrokerId) -> PartitionRegistration {
     let mut replicas: Vec<BrokerId> =
         old.replicas.iter().copied().filter(|id| own.brokers.by_id(*id).is_some()).collect();
     let leader = old.isr.iter().chain(&replicas).copied().find(|id| own.brokers.is_active(*id)).unwrap_or(maintainer);

@@ -11,7 +11,7 @@ use ottla_base::ids::{LeaderEpoch, Offset, TopicIdPartition};
 use ottla_metadata::tier::{MISSING_PACK, Pack, PackId, PackState, Run, topic_bit};
 
 /// How many runs that start before an offset are examined to find one that extends beyond it.
-const LOOK_BACK: usize = 2000;
+const LOOKBACK_RUNS: usize = 2000;
 
 /// The runs and packs found in the tables of the scanned packs.
 #[derive(Default)]
@@ -35,7 +35,7 @@ pub struct KnownRuns<'a> {
     /// The chain may extend beyond `covered` up to this offset.
     pub end_max: Offset,
     /// If false, a run is replaced only by a run with the same epoch.
-    pub takes_any_epoch: bool,
+    pub accepts_any_epoch: bool,
 }
 
 /// A placeholder run for offsets that no object holds.
@@ -105,10 +105,11 @@ impl FoundRuns {
             let joins = run.from == at
                 || chain.binary_search_by_key(&run.from, |it| it.from).is_ok()
                 || known.first_from_max.is_some_and(|start| run.from <= start);
-            let is_same_history = known.takes_any_epoch || own.is_some_and(|own| own.epoch == run.epoch);
+            let is_same_history = known.accepts_any_epoch || own.is_some_and(|own| own.epoch == run.epoch);
             run.from <= at && at < run.to && joins && run.epoch >= last_epoch && is_same_history
         };
-        let found = self.runs.range((known.id, 0)..=(known.id, at)).rev().take(LOOK_BACK).flat_map(|(_, runs)| runs);
+        let found =
+            self.runs.range((known.id, 0)..=(known.id, at)).rev().take(LOOKBACK_RUNS).flat_map(|(_, runs)| runs);
         found.chain(spare).filter(fits).max_by_key(|run| (run.epoch, run.order, run.from == at, run.to)).copied()
     }
 
@@ -141,7 +142,7 @@ mod tests {
         tables.add(found.iter().map(|it| (ID, run(it))).collect());
         let covered = 0..runs.last().map_or(0, |last| last.to);
         let end_max = if extends { Offset::MAX } else { covered.end };
-        let takes_any_epoch = extends;
+        let accepts_any_epoch = extends;
         let known = KnownRuns {
             id: ID,
             runs: &runs,
@@ -149,7 +150,7 @@ mod tests {
             first_from_max: Some(0),
             epoch_before: -1,
             end_max,
-            takes_any_epoch,
+            accepts_any_epoch,
         };
         let chain = tables.chain(&known, &[], &|pack| (2..100).contains(&{ pack.0 }));
         assert_eq!(chain.iter().map(|run| (run.pack.0, run.from, run.to)).collect::<Vec<_>>(), expected);

@@ -5,26 +5,26 @@
 use std::collections::BTreeMap;
 
 use super::chain::FoundRuns;
-use crate::tier_parts::TierParts;
+use crate::tier_parts::TierContext;
 use ottla_base::ids::TopicIdPartition;
 use ottla_metadata::ClusterImage;
 use ottla_metadata::jobs::erasures_in_tier;
 use ottla_metadata::tier::RemoteKind;
 use ottla_records::BatchHeader;
-use ottla_tier_format::{TierError, read_unless_damaged};
+use ottla_tier_format::{TierError, read_with_retries};
 
 /// Reads the copy that `newest` lists, and the runs that were uploaded after it.
-pub async fn adopt(parts: &TierParts, newest: &ClusterImage, found: &FoundRuns) -> Result<(), TierError> {
+pub async fn adopt(parts: &TierContext, newest: &ClusterImage, found: &FoundRuns) -> Result<(), TierError> {
     let Some(topic) = newest.topics.by_name(&parts.config.load().broker().ottla_registry_topic) else { return Ok(()) };
     let id = TopicIdPartition { topic: topic.id, partition: 0 };
     let copy = newest.tier.log((RemoteKind::Copy, id));
     let listed_end = copy.map_or(0, |log| log.end);
     let later = found.of_log(id).filter(|run| run.to > listed_end);
     let runs: Vec<_> = copy.iter().flat_map(|log| log.runs.iter()).chain(later).collect();
-    let packs = parts.scanned_packs();
+    let packs = parts.packs_for_scan();
     let mut in_order = BTreeMap::new();
     for run in runs {
-        let mut batches = match read_unless_damaged(|| packs.whole(id, run)).await {
+        let mut batches = match read_with_retries(|| packs.whole(id, run)).await {
             Ok((_, blocks)) => blocks.concat(),
             Err(failure @ TierError::Unavailable(_)) => return Err(failure),
             Err(failure) => {

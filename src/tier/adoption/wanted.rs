@@ -14,13 +14,13 @@ use ottla_base::ids::{BrokerId, LeaderEpoch, Offset, TopicIdPartition, WallMilli
 use ottla_metadata::gate::capabilities::is_tiered;
 use ottla_metadata::tier::{
     IndexRecord, IndexSummary, IndexedSpan, MISSING_PACK, Pack, PackId, PackState, RemoteId, RemoteKind, Run,
-    SPANS_CUT, TierKey, TierRecord, indexes_of,
+    SPANS_TRUNCATED, TierKey, TierRecord, indexes_of,
 };
 use ottla_metadata::{ClusterImage, ClusterRecord, JobKind, MetadataRecord};
-use ottla_tier_format::cut_runs;
+use ottla_tier_format::truncate_runs;
 
 /// The maximum number of runs in one metadata record.
-const RUNS_AT_ONCE: usize = 20_000;
+const RUNS_PER_BATCH: usize = 20_000;
 
 /// The inputs of an adoption.
 pub struct AdoptionSources<'a> {
@@ -38,7 +38,7 @@ pub struct AdoptionSources<'a> {
 
 /// The desired state of one log. Its span and its runs together cover `start..end`.
 #[derive(Clone, Default, PartialEq)]
-struct WantedLog {
+struct DesiredLog {
     start: Offset,
     end: Offset,
     opened_ms: WallMillis,
@@ -46,16 +46,16 @@ struct WantedLog {
     runs: Vec<Run>,
 }
 
-pub struct WantedManifest {
-    logs: BTreeMap<RemoteId, WantedLog>,
+pub struct DesiredManifest {
+    logs: BTreeMap<RemoteId, DesiredLog>,
     indexes: BTreeMap<u32, IndexSummary>,
 }
 
-impl WantedLog {
-    fn of(image: &ClusterImage, id: RemoteId) -> Option<WantedLog> {
+impl DesiredLog {
+    fn of(image: &ClusterImage, id: RemoteId) -> Option<DesiredLog> {
         let log = image.tier.log(id)?;
         let span = indexes_of(&image.tier).span(id.1).filter(|_| id.0 == RemoteKind::Tiered).cloned();
-        Some(WantedLog { start: log.start, end: log.end, opened_ms: log.opened_ms, span, runs: log.runs.to_vec() })
+        Some(DesiredLog { start: log.start, end: log.end, opened_ms: log.opened_ms, span, runs: log.runs.to_vec() })
     }
 
     fn epoch_of(&self, offset: Offset) -> Option<LeaderEpoch> {
@@ -64,11 +64,11 @@ impl WantedLog {
     }
 
     /// Where its runs in the image begin.
-    fn runs_from(&self) -> Offset {
+    fn runs_start(&self) -> Offset {
         self.runs.first().map_or(self.end, |run| run.from)
     }
 
-    fn raise_start(mut self, start: Offset) -> WantedLog {
+    fn raise_start(mut self, start: Offset) -> DesiredLog {
         self.start = self.start.max(start);
         self.end = self.end.max(start);
         self.runs.retain(|run| run.to > start);
@@ -77,9 +77,9 @@ impl WantedLog {
     }
 
     /// Truncates the log to the part below `end`, which must be after its start.
-    fn cut(mut self, end: Offset) -> WantedLog {
+    fn cut(mut self, end: Offset) -> DesiredLog {
         self.end = end;
-        self.runs = cut_runs(&self.runs, end);
+        self.runs = truncate_runs(&self.runs, end);
         if let Some(span) = self.span.as_mut().filter(|span| span.to > end).map(Arc::make_mut) {
             span.to = end;
             span.epochs.retain(|(_, from)| *from < end);
@@ -89,12 +89,12 @@ impl WantedLog {
 
     /// Prepends the offsets that `own` has before this log's start, because a restore undoes any deletion made after
     /// the backup.
-    fn undeleted(mut self, own: WantedLog) -> WantedLog {
+    fn undo_deletions(mut self, own: DesiredLog) -> DesiredLog {
         if self.span.is_some() || own.start >= self.start {
             return self.raise_start(own.start);
         }
-        let mut earlier = cut_runs(&own.runs, self.runs_from());
-        let gap = earlier.last().map_or(own.start, |run| run.to)..self.runs_from();
+        let mut earlier = truncate_runs(&own.runs, self.runs_start());
+        let gap = earlier.last().map_or(own.start, |run| run.to)..self.runs_start();
         earlier.extend((!gap.is_empty()).then(|| missing_run(gap, earlier.last())));
         self.start = own.start;
         self.runs = [earlier, self.runs].concat();
@@ -103,7 +103,7 @@ impl WantedLog {
 
     /// Handles the runs whose packs do not exist. If this broker can upload them again, the log is truncated to end
     /// before them.
-    fn settle_losses(&mut self, sources: &AdoptionSources<'_>, id: TopicIdPartition) {
+    fn resolve_lost_runs(&mut self, sources: &AdoptionSources<'_>, id: TopicIdPartition) {
         let newer = sources.newer.filter(|_| sources.scope.extends()).and_then(|newer| newer.tier.tiered(id));
         let local = (sources.local)(id);
         let exists = sources.exists;
@@ -119,7 +119,7 @@ impl WantedLog {
             let undoes_deletion = end < deleted_to && leader == Some(sources.maintainer);
             if undoes_deletion || self.runs[first..].iter().all(is_only_local) {
                 self.end = end;
-                self.runs = cut_runs(&self.runs, end);
+                self.runs = truncate_runs(&self.runs, end);
                 self.runs.retain(|run| run.to > self.start);
             }
         }
@@ -136,7 +136,7 @@ impl WantedLog {
 
     /// The same offsets without indexes. Offsets that only the indexes cover are marked as missing, and so are runs in
     /// a pack that the indexes list.
-    fn without_indexes(mut self, indexed: &BTreeSet<PackId>) -> WantedLog {
+    fn without_indexes(mut self, indexed: &BTreeSet<PackId>) -> DesiredLog {
         let listed = self.runs.iter_mut().filter(|run| indexed.contains(&run.pack));
         listed.for_each(|run| *run = missing_run(run.from..run.to, Some(run)));
         if let Some(span) = self.span.take() {
@@ -147,9 +147,9 @@ impl WantedLog {
     }
 }
 
-impl WantedManifest {
+impl DesiredManifest {
     /// Builds the manifest from the metadata images alone, before the tables of packs are read.
-    pub fn of(sources: &AdoptionSources<'_>) -> WantedManifest {
+    pub fn of(sources: &AdoptionSources<'_>) -> DesiredManifest {
         let AdoptionSources { own, newer, scope, .. } = *sources;
         let indexes = indexes_of(&newer.unwrap_or(own).tier).summaries().filter(|_| !scope.is_rebuild());
         let mut ids: BTreeSet<RemoteId> = own.tier.logs().map(|(id, _)| id).collect();
@@ -163,14 +163,14 @@ impl WantedManifest {
             RemoteKind::Copy => Some((id, copied_log(sources, id)?)),
             RemoteKind::Draft => None,
         };
-        WantedManifest {
+        DesiredManifest {
             logs: ids.into_iter().filter_map(log).collect(),
             indexes: indexes.map(|(at, it)| (at, *it)).collect(),
         }
     }
 
     /// True if a run names a pack that the bucket lacks.
-    pub fn lacks_packs(&self, sources: &AdoptionSources<'_>) -> bool {
+    pub fn has_missing_packs(&self, sources: &AdoptionSources<'_>) -> bool {
         self.logs.values().flat_map(|log| &log.runs).any(|run| !(sources.exists)(run.pack))
     }
 
@@ -188,10 +188,10 @@ impl WantedManifest {
                 (0..topic.partitions.len() as i32).map(|partition| TopicIdPartition { topic: topic.id, partition })
             {
                 if let Some(start) = found.start_of(id) {
-                    self.logs.entry((RemoteKind::Tiered, id)).or_insert(WantedLog {
+                    self.logs.entry((RemoteKind::Tiered, id)).or_insert(DesiredLog {
                         start,
                         end: start,
-                        ..WantedLog::default()
+                        ..DesiredLog::default()
                     });
                 }
             }
@@ -200,7 +200,7 @@ impl WantedManifest {
             let known = KnownRuns {
                 id: *id,
                 runs: &log.runs,
-                covered: log.runs_from()..log.end,
+                covered: log.runs_start()..log.end,
                 first_from_max: log.span.is_none().then_some(log.start),
                 epoch_before: log.span.as_ref().and_then(|span| span.epoch_of(span.to - 1)).unwrap_or(-1),
                 end_max: match sources.scope {
@@ -208,7 +208,7 @@ impl WantedManifest {
                     AdoptionScope::Rebuild { .. } => (sources.local)(*id).map_or(0, |it| it.start).max(log.end),
                     _ => log.end,
                 },
-                takes_any_epoch: sources.scope != AdoptionScope::OwnOffsets,
+                accepts_any_epoch: sources.scope != AdoptionScope::OwnOffsets,
             };
             let own_runs = own.tier.tiered(*id).map_or(&[][..], |log| &log.runs[..]).iter();
             let spare: Vec<Run> =
@@ -216,7 +216,7 @@ impl WantedManifest {
             log.runs = found.chain(&known, &spare, sources.exists);
             log.runs.retain(|run| run.to > log.start);
             log.end = log.runs.last().map_or(log.end, |last| last.to);
-            log.settle_losses(sources, *id);
+            log.resolve_lost_runs(sources, *id);
             let lost = log.runs.chunk_by(|one, next| (sources.exists)(one.pack) == (sources.exists)(next.pack));
             missing.extend(
                 lost.filter(|runs| !(sources.exists)(runs[0].pack))
@@ -239,8 +239,9 @@ impl WantedManifest {
         let added = packs.iter().filter(is_new).map(|(id, pack)| pack.record(*id));
         let keys = self.keys(sources).into_iter().map(|(id, key)| TierRecord::Key { id, key: Some(key) });
         let removed = own.logs().filter(|(id, _)| !self.logs.contains_key(id)).map(|(id, _)| TierRecord::Remove { id });
-        let mut groups: Vec<_> = added.chain(keys).chain(removed).map(|record| vec![of_tier(record)]).collect();
-        let changed = self.logs.iter().filter(|(id, log)| WantedLog::of(sources.own, **id).as_ref() != Some(log));
+        let mut groups: Vec<_> =
+            added.chain(keys).chain(removed).map(|record| vec![from_tier_record(record)]).collect();
+        let changed = self.logs.iter().filter(|(id, log)| DesiredLog::of(sources.own, **id).as_ref() != Some(log));
         groups.extend(changed.flat_map(|(id, log)| log_records(*id, log)));
         let old = indexes_of(own);
         let is_same =
@@ -248,7 +249,8 @@ impl WantedManifest {
         if !is_same {
             let gone = old.summaries().filter(|(at, _)| !self.indexes.contains_key(at)).map(|(at, _)| (at, None));
             // Spans may have been truncated or omitted.
-            let new = self.indexes.iter().map(|(at, it)| (*at, Some(IndexSummary { removals: SPANS_CUT, ..*it })));
+            let new =
+                self.indexes.iter().map(|(at, it)| (*at, Some(IndexSummary { removals: SPANS_TRUNCATED, ..*it })));
             let record = |(number, summary)| ClusterRecord::TierIndex(IndexRecord::Index { number, summary });
             groups.push(gone.chain(new).map(record).collect());
         }
@@ -258,11 +260,11 @@ impl WantedManifest {
             sources.indexed.contains(id) || known.any(|pack| pack.state == PackState::Committed)
         };
         let forgotten = own.packs().filter(|(id, _)| is_committed(id) && !packs.contains_key(id));
-        groups.extend(forgotten.map(|(id, _)| vec![of_tier(TierRecord::RemovePack { id })]));
+        groups.extend(forgotten.map(|(id, _)| vec![from_tier_record(TierRecord::RemovePack { id })]));
         let used: BTreeSet<u64> = self.logs.values().flat_map(|log| &log.runs).map(|run| run.key).collect();
         let is_retired = |id: u64| !used.contains(&id) && sources.newer.is_some_and(|it| it.tier.key(id).is_none());
         let retired = own.keys().filter(|(id, _)| is_retired(*id));
-        groups.extend(retired.map(|(id, _)| vec![of_tier(TierRecord::Key { id, key: None })]));
+        groups.extend(retired.map(|(id, _)| vec![from_tier_record(TierRecord::Key { id, key: None })]));
         groups
     }
 
@@ -316,16 +318,16 @@ impl WantedManifest {
     }
 }
 
-fn tiered_log(sources: &AdoptionSources<'_>, id: RemoteId) -> Option<WantedLog> {
-    let own = WantedLog::of(sources.own, id);
-    let newer = sources.newer.and_then(|newer| WantedLog::of(newer, id));
+fn tiered_log(sources: &AdoptionSources<'_>, id: RemoteId) -> Option<DesiredLog> {
+    let own = DesiredLog::of(sources.own, id);
+    let newer = sources.newer.and_then(|newer| DesiredLog::of(newer, id));
     let has_other_indexes = sources.newer.is_some() || sources.scope.is_rebuild();
     let unusable = if sources.scope.is_rebuild() { &BTreeSet::new() } else { sources.indexed };
-    let as_it_is = |own: WantedLog| if has_other_indexes { own.without_indexes(unusable) } else { own };
+    let as_it_is = |own: DesiredLog| if has_other_indexes { own.without_indexes(unusable) } else { own };
     let (own, newer) = match (own, newer) {
         (own, None) => return own.map(as_it_is),
         (own, Some(newer)) if sources.scope != AdoptionScope::OwnOffsets => {
-            return Some(own.map(as_it_is).into_iter().fold(newer, WantedLog::undeleted));
+            return Some(own.map(as_it_is).into_iter().fold(newer, DesiredLog::undo_deletions));
         }
         (own, Some(newer)) => (own?, newer),
     };
@@ -342,13 +344,13 @@ fn tiered_log(sources: &AdoptionSources<'_>, id: RemoteId) -> Option<WantedLog> 
         if taken.span.is_none() && log.start < taken.start {
             // Records that the owner has since deleted are served for as long as their packs or the local log have
             // them.
-            let earlier = cut_runs(&log.runs, taken.runs_from());
+            let earlier = truncate_runs(&log.runs, taken.runs_start());
             taken.start = log.start;
             taken.runs = [earlier, taken.runs].concat();
         }
         let later = log.runs.iter().filter(|run| run.to > end);
         taken.runs.extend(later.map(|run| if run.from < end { missing_run(end..run.to, Some(run)) } else { *run }));
-        log = WantedLog { end: log.end, ..taken }.raise_start(log.start);
+        log = DesiredLog { end: log.end, ..taken }.raise_start(log.start);
     }
     let gone = log.runs.iter().take_while(|run| !(sources.exists)(run.pack)).last().filter(|_| log.span.is_none());
     let start = gone.map_or(0, |last| last.to.min(deleted_to));
@@ -357,27 +359,28 @@ fn tiered_log(sources: &AdoptionSources<'_>, id: RemoteId) -> Option<WantedLog> 
 
 /// Chooses the bucket's copy of a compacted or internal log. A copy is usable only if all its packs exist. The leader
 /// replaces it if it differs from the log.
-fn copied_log(sources: &AdoptionSources<'_>, id: RemoteId) -> Option<WantedLog> {
+fn copied_log(sources: &AdoptionSources<'_>, id: RemoteId) -> Option<DesiredLog> {
     let newer = sources.newer.filter(|_| sources.scope != AdoptionScope::OwnOffsets);
-    let is_whole =
-        |log: &WantedLog| log.runs.iter().all(|run| (sources.exists)(run.pack) && !sources.indexed.contains(&run.pack));
-    newer.into_iter().chain([sources.own]).filter_map(|image| WantedLog::of(image, id)).find(is_whole)
+    let is_whole = |log: &DesiredLog| {
+        log.runs.iter().all(|run| (sources.exists)(run.pack) && !sources.indexed.contains(&run.pack))
+    };
+    newer.into_iter().chain([sources.own]).filter_map(|image| DesiredLog::of(image, id)).find(is_whole)
 }
 
-fn log_records(id: RemoteId, log: &WantedLog) -> Vec<Vec<ClusterRecord>> {
-    let append = |runs: &[Run]| of_tier(TierRecord::Append { id, runs: runs.to_vec() });
-    let mut chunks = log.runs.chunks(RUNS_AT_ONCE);
-    let mut first = vec![of_tier(TierRecord::Open { id, start: log.runs_from(), opened_ms: log.opened_ms })];
+fn log_records(id: RemoteId, log: &DesiredLog) -> Vec<Vec<ClusterRecord>> {
+    let append = |runs: &[Run]| from_tier_record(TierRecord::Append { id, runs: runs.to_vec() });
+    let mut chunks = log.runs.chunks(RUNS_PER_BATCH);
+    let mut first = vec![from_tier_record(TierRecord::Open { id, start: log.runs_start(), opened_ms: log.opened_ms })];
     first.extend(chunks.next().map(append));
     first.push(match &log.span {
         Some(span) => {
             ClusterRecord::TierIndex(IndexRecord::Span { id: id.1, start: log.start, span: Some(span.clone()) })
         }
-        None => of_tier(TierRecord::Start { id, offset: log.start }),
+        None => from_tier_record(TierRecord::Start { id, offset: log.start }),
     });
     [first].into_iter().chain(chunks.map(|runs| vec![append(runs)])).collect()
 }
 
-fn of_tier(record: TierRecord) -> ClusterRecord {
+fn from_tier_record(record: TierRecord) -> ClusterRecord {
     MetadataRecord::Tier(record).into()
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 
 use super::error::AccessError;
-use super::propagation::becomes_visible;
+use super::propagation::await_propagation;
 use ottla_client::{ClientError, KafkaClient};
 use ottla_security::acl::{
     Acl, AclFilter, AclRule, CLUSTER_NAME, NameMatch, Operation, PatternType, Permission, ResourcePattern,
@@ -40,7 +40,7 @@ pub struct AclRecord<'a> {
 
 impl AclGrant {
     /// The operations as a list, such as `read, describe`.
-    pub fn operation_words(&self) -> String {
+    pub fn operations_text(&self) -> String {
         self.operations.iter().map(|operation| operation_word(*operation)).collect::<Vec<_>>().join(", ")
     }
 }
@@ -62,14 +62,14 @@ impl<'a> From<&'a Acl> for AclRecord<'a> {
 /// Creates ACLs; an existing ACL is not an error. Returns once a broker lists them.
 pub async fn add_acls(client: &KafkaClient, acls: &[Acl]) -> Result<(), AccessError> {
     client.create_acls(acls).await?;
-    becomes_visible(client, || are_listed(client, acls, true)).await;
+    await_propagation(client, || are_listed(client, acls, true)).await;
     Ok(())
 }
 
 /// Deletes exactly these ACLs, and returns those that existed, once a broker no longer lists them.
 pub async fn remove_acls(client: &KafkaClient, acls: &[Acl]) -> Result<Vec<Acl>, AccessError> {
     let removed = client.delete_acls_of(&acls.iter().map(exact_filter).collect::<Vec<_>>()).await?;
-    becomes_visible(client, || are_listed(client, &removed, false)).await;
+    await_propagation(client, || are_listed(client, &removed, false)).await;
     Ok(removed)
 }
 
@@ -97,7 +97,7 @@ pub fn cluster_pattern() -> ResourcePattern {
 }
 
 /// The ACL that allows an operation from every host.
-pub fn allowing(principal: &str, operation: Operation, pattern: &ResourcePattern) -> Acl {
+pub fn allow_acl(principal: &str, operation: Operation, pattern: &ResourcePattern) -> Acl {
     let rule = AclRule { principal: principal.into(), host: WILDCARD.into(), operation, permission: Permission::Allow };
     Acl { pattern: pattern.clone(), rule }
 }
@@ -130,7 +130,7 @@ pub fn check_new_acl(acl: &Acl) -> Result<(), String> {
             "Principal '{principal}' would not match any client: the type is case-sensitive and must be {known}"
         ));
     }
-    let word = resource_word(pattern.resource_type);
+    let word = resource_type_name(pattern.resource_type);
     let possible = pattern.resource_type.operations();
     if *operation != Operation::All && !possible.contains(operation) {
         let possible: Vec<String> = possible.iter().map(|operation| operation_word(*operation)).collect();
@@ -175,13 +175,13 @@ pub fn operation_word(operation: Operation) -> String {
 }
 
 /// The display name of a resource type, such as `transactional id`.
-pub fn resource_word(resource_type: ResourceType) -> String {
+pub fn resource_type_name(resource_type: ResourceType) -> String {
     resource_type.name().to_ascii_lowercase().replace('_', " ")
 }
 
 /// Describes a resource pattern: `topic orders`, `topics with prefix sales-`, `all topics` or `the cluster`.
-pub fn resource_phrase(ResourcePattern { resource_type, pattern_type, name }: &ResourcePattern) -> String {
-    let word = resource_word(*resource_type);
+pub fn describe_resource(ResourcePattern { resource_type, pattern_type, name }: &ResourcePattern) -> String {
+    let word = resource_type_name(*resource_type);
     match pattern_type {
         _ if *resource_type == ResourceType::Cluster => "the cluster".into(),
         PatternType::Literal if name == WILDCARD => format!("all {word}s"),
@@ -198,7 +198,7 @@ mod tests {
     fn an_acl_that_would_match_nothing_is_refused() {
         let why = |principal, operation, pattern_type, name: &str| {
             let pattern = ResourcePattern { resource_type: ResourceType::Topic, pattern_type, name: name.into() };
-            check_new_acl(&allowing(principal, operation, &pattern)).err().unwrap_or_default()
+            check_new_acl(&allow_acl(principal, operation, &pattern)).err().unwrap_or_default()
         };
         let read = Operation::Read;
         let literal = PatternType::Literal;

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use super::acls::{allowing, check_new_acl, cluster_pattern, resource_word};
+use super::acls::{allow_acl, check_new_acl, cluster_pattern, resource_type_name};
 use ottla_security::acl::Operation::{
     self, All, Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Read, Write,
 };
@@ -37,7 +37,7 @@ pub struct RoleScope {
     pub names: Vec<(ResourceType, String)>,
 }
 
-const SEE: &[Operation] = &[Describe, DescribeConfigs];
+const VIEW_OPERATIONS: &[Operation] = &[Describe, DescribeConfigs];
 const MANAGE_TOPICS: &[Operation] = &[Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs];
 const MANAGE_GROUPS: &[Operation] = &[Delete, Describe, DescribeConfigs, AlterConfigs];
 
@@ -91,10 +91,10 @@ pub const PRESETS: &[RolePreset] = &[
         summary: "Allows viewing the whole cluster, including settings, lag and ACLs, but not reading records or \
              making changes",
         needs: &[],
-        topics: SEE,
-        groups: SEE,
+        topics: VIEW_OPERATIONS,
+        groups: VIEW_OPERATIONS,
         transactional_ids: &[Describe],
-        cluster: SEE,
+        cluster: VIEW_OPERATIONS,
     },
     RolePreset {
         name: "operator",
@@ -168,7 +168,7 @@ impl RolePreset {
         let mut acls = BTreeSet::new();
         for (resource_type, operations) in self.rights() {
             let patterns = self.patterns(resource_type, scope);
-            let word = resource_word(resource_type);
+            let word = resource_type_name(resource_type);
             if patterns.is_empty() && self.needs.contains(&resource_type) {
                 return Err(format!(
                     "The {preset} preset requires a prefix or a {word} name. Use * to match all names"
@@ -178,7 +178,7 @@ impl RolePreset {
                 return Err(format!("Remove the {word} name: the {preset} preset grants no {word} permissions"));
             }
             for pattern in &patterns {
-                acls.extend(operations.iter().map(|operation| allowing(&principal, *operation, pattern)));
+                acls.extend(operations.iter().map(|operation| allow_acl(&principal, *operation, pattern)));
             }
         }
         acls.iter().try_for_each(check_new_acl)?;

@@ -13,7 +13,7 @@ const PROPAGATION: RetryPolicy = RetryPolicy {
 };
 
 /// Waits until a change made by the controller is visible on a broker. Returns false on timeout.
-pub(crate) async fn becomes_visible<F>(client: &KafkaClient, look: impl Fn() -> F) -> bool
+pub(crate) async fn await_propagation<F>(client: &KafkaClient, look: impl Fn() -> F) -> bool
 where
     F: Future<Output = Result<bool, ClientError>>,
 {

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::acls::{ALL_ACLS, add_acls, remove_acls};
 use super::error::AccessError;
-use super::propagation::becomes_visible;
+use super::propagation::await_propagation;
 use ottla_admin::roles::{RoleDetails, RolesRequest};
 use ottla_base::phrases::counted;
 use ottla_client::{Destination, KafkaClient};
@@ -78,7 +78,7 @@ impl ClusterAccess {
     }
 
     /// The warning to show before creating a role, if new ACLs can revoke other clients' access.
-    pub fn closing_warning(&self) -> Option<&'static str> {
+    pub fn lockout_warning(&self) -> Option<&'static str> {
         self.details.as_ref()?.allows_without_acl.then_some(
             "allow.everyone.if.no.acl.found is set, so resources without ACLs are open to all clients. Creating this \
              role adds ACLs. Once a resource has an ACL, clients without a matching ACL lose access to it",
@@ -120,7 +120,7 @@ impl ClusterAccess {
             let request = RolesRequest { principal: Some(member.clone()) };
             let counts =
                 || async { Ok(client.ask(Destination::Any, &request).await?.roles.iter().any(|it| it == role)) };
-            if !becomes_visible(client, counts).await {
+            if !await_propagation(client, counts).await {
                 return Err(AccessError::Invalid(format!(
                     "The role was assigned to {member}, but the assignment has not taken effect yet. If the active \
                      controller runs an earlier version of Ottla, upgrade the controller and assign the role again"
@@ -181,12 +181,12 @@ fn roles_in(acls: &[Acl], details: Option<&RoleDetails>) -> BTreeMap<String, Rol
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::access::{allowing, cluster_pattern};
+    use crate::access::{allow_acl, cluster_pattern};
     use ottla_security::acl::Operation;
 
     #[test]
     fn members_that_do_not_count_are_told_apart() {
-        let right = |principal| allowing(principal, Operation::Describe, &cluster_pattern());
+        let right = |principal| allow_acl(principal, Operation::Describe, &cluster_pattern());
         let mut acls = membership_acls("a", &["User:new".into(), "Group:old".into()]).unwrap();
         acls.extend([right("Role:a"), right("RedpandaRole:a"), right("Members:a"), right("User:a")]);
         let details =

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::acls::remove_acls;
 use super::error::AccessError;
-use super::propagation::becomes_visible;
+use super::propagation::await_propagation;
 use super::roles::ClusterAccess;
 use ottla_client::{ClientError, KafkaClient, UserChange};
 use ottla_security::Secret;
@@ -144,7 +144,7 @@ async fn credentials(client: &KafkaClient, name: &str) -> Result<Vec<(ScramMecha
 }
 
 async fn await_credentials(client: &KafkaClient, name: &str, count: usize) {
-    becomes_visible(client, || async { Ok(credentials(client, name).await?.len() == count) }).await;
+    await_propagation(client, || async { Ok(credentials(client, name).await?.len() == count) }).await;
 }
 
 async fn access_if_any(client: &KafkaClient, principal: Option<&str>) -> Result<Option<ClusterAccess>, AccessError> {

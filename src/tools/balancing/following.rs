@@ -15,7 +15,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// Retries silently for longer than an election takes, since an election is not worth reporting.
 const QUIET_RETRIES: RetryPolicy = RetryPolicy { timeout: Duration::from_secs(5), ..RetryPolicy::DEFAULT };
 /// Polling gives up if the cluster does not respond for this long.
-const SILENCE_MAX: Duration = Duration::from_secs(600);
+const UNRESPONSIVE_MAX: Duration = Duration::from_secs(600);
 
 /// Reports the current plan, or the plan that would result from the requests in `request`.
 pub async fn report(client: &KafkaClient, request: &BalancingRequest) -> Result<BalancingReport, BalancingError> {
@@ -41,8 +41,8 @@ pub async fn follow(
                 show(Ok(&report));
                 env.sleep(((answered - requested) * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)).await;
             }
-            Err(ClientError::TimedOut { last, .. }) if env.now() - answered > SILENCE_MAX => {
-                return Err(ClientError::TimedOut { after: SILENCE_MAX, last }.into());
+            Err(ClientError::TimedOut { last, .. }) if env.now() - answered > UNRESPONSIVE_MAX => {
+                return Err(ClientError::TimedOut { after: UNRESPONSIVE_MAX, last }.into());
             }
             Err(error) if is_retriable(error.code()) => show(Err(&error)),
             Err(error) => return Err(error.into()),

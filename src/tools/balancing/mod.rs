@@ -12,7 +12,7 @@ mod removal;
 mod requests;
 pub mod words;
 
-pub use drain::{DrainStanding, Leavers};
+pub use drain::{DepartingNodes, DrainStatus};
 pub use error::BalancingError;
 pub use following::{follow, report};
 pub use rate::{least_time_ms, parse_rate};

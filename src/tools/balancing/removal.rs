@@ -3,7 +3,7 @@
 //! Invariants: a voter is removed only while a majority of the remaining voters is reachable. All voters are removed
 //! before any broker, so that the next attempt can finish an interrupted removal.
 
-use super::drain::Leavers;
+use super::drain::DepartingNodes;
 use super::error::BalancingError;
 use super::words::named;
 use ottla_admin::nodes::QuorumMemberStatus;
@@ -15,7 +15,7 @@ use ottla_client::{ClientError, Destination, KafkaClient, QuorumDescription};
 /// completed step.
 pub async fn remove_nodes(
     client: &KafkaClient,
-    leavers: &Leavers,
+    leavers: &DepartingNodes,
     mut tell: impl FnMut(String),
 ) -> Result<(), BalancingError> {
     for _ in &leavers.voters {

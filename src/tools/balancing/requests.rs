@@ -27,7 +27,7 @@ pub struct BalancingRequests {
 }
 
 impl BalancingRequests {
-    pub fn of_report(report: &BalancingReport) -> BalancingRequests {
+    pub fn from_report(report: &BalancingReport) -> BalancingRequests {
         let draining = report.brokers.iter().filter(|broker| broker.is_draining).map(|broker| broker.id).collect();
         BalancingRequests { draining, is_running_once: report.is_running_once }
     }

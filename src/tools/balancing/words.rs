@@ -1,8 +1,8 @@
 //! Formats a balancing report for the CLI and the console, as sentences without a final period. Pure.
 
 use super::rate::least_time_ms;
-use ottla_admin::balancing::{BalancingReport, BrokerBalance, Obstacle, PartitionMove};
-use ottla_base::phrases::{byte_size, counted, time_span};
+use ottla_admin::balancing::{BalancingReport, BrokerBalance, PartitionMove, ReassignmentBlocker};
+use ottla_base::phrases::{byte_size, counted, format_duration};
 
 /// Joins IDs: `1, 2, 3` for the separator `", "`.
 pub fn id_list(ids: &[i32], separator: &str) -> String {
@@ -41,13 +41,17 @@ pub fn size(moved: &PartitionMove) -> Option<u64> {
 }
 
 /// What the plan still moves, and how long that takes.
-pub fn work_left(report: &BalancingReport) -> String {
+pub fn remaining_work_text(report: &BalancingReport) -> String {
     let partitions = counted(report.partitions_left, "partition");
     let replicas = counted(report.replicas_left, "replica");
     let bytes = byte_size(report.bytes_left);
     let time = match least_time_ms(report) {
         ..1000 => String::new(),
-        ms => format!(", which takes at least {} at {}/s", time_span(ms), byte_size(report.throttle_bytes_per_second)),
+        ms => format!(
+            ", which takes at least {} at {}/s",
+            format_duration(ms),
+            byte_size(report.throttle_bytes_per_second)
+        ),
     };
     match (report.partitions_left, report.replicas_left) {
         (0, _) if report.obstacles.is_empty() => "No partitions need to be reassigned".into(),
@@ -57,11 +61,12 @@ pub fn work_left(report: &BalancingReport) -> String {
     }
 }
 
-/// A shorter form of [`work_left`] that fits on one terminal line.
+/// A shorter form of [`remaining_work_text`] that fits on one terminal line.
 pub fn progress(report: &BalancingReport) -> String {
     let left = counted(report.partitions_left, "partition");
     let moving = report.under_way.len();
-    let time = Some(least_time_ms(report)).filter(|ms| *ms >= 1000).map(|ms| format!(", at least {}", time_span(ms)));
+    let time =
+        Some(least_time_ms(report)).filter(|ms| *ms >= 1000).map(|ms| format!(", at least {}", format_duration(ms)));
     format!(
         "{left} remaining, {moving} in progress, {} to copy{}",
         byte_size(report.bytes_left),
@@ -75,7 +80,7 @@ pub fn rest(report: &BalancingReport) -> Option<String> {
 }
 
 /// Describes which partitions an obstacle blocks.
-pub fn held(obstacle: &Obstacle) -> String {
+pub fn held(obstacle: &ReassignmentBlocker) -> String {
     let partitions = match (&obstacle.example, obstacle.partitions.saturating_sub(1)) {
         (Some((topic, index)), 0) => format!("{topic}-{index}"),
         (Some((topic, index)), others) => format!("{topic}-{index} and {}", counted(others, "other partition")),
@@ -89,7 +94,7 @@ pub fn held(obstacle: &Obstacle) -> String {
 }
 
 /// Describes which partitions an obstacle blocks, the cause, and the remedy.
-pub fn obstacle(obstacle: &Obstacle) -> String {
+pub fn obstacle(obstacle: &ReassignmentBlocker) -> String {
     format!("{}. {}", held(obstacle), obstacle.text.trim_end_matches('.'))
 }
 
@@ -101,7 +106,7 @@ mod tests {
     fn a_plan_is_told_in_one_sentence() {
         let plan = |partitions_left, replicas_left, bytes_left| {
             let report = BalancingReport { partitions_left, replicas_left, bytes_left, ..BalancingReport::default() };
-            work_left(&BalancingReport { throttle_bytes_per_second: 1 << 20, ..report })
+            remaining_work_text(&BalancingReport { throttle_bytes_per_second: 1 << 20, ..report })
         };
         assert_eq!(plan(0, 0, 0), "No partitions need to be reassigned");
         assert_eq!(plan(1, 0, 0), "The plan reassigns 1 partition and copies no data");
@@ -111,9 +116,14 @@ mod tests {
 
     #[test]
     fn an_obstacle_names_a_topic_only_if_the_report_does() {
-        let racks = Obstacle { broker: Some(4), partitions: 3, text: "Add a broker.".into(), ..Obstacle::default() };
+        let racks = ReassignmentBlocker {
+            broker: Some(4),
+            partitions: 3,
+            text: "Add a broker.".into(),
+            ..ReassignmentBlocker::default()
+        };
         assert_eq!(obstacle(&racks), "Cannot move 3 partitions off broker 4. Add a broker");
-        let passing = Obstacle { broker: None, example: Some(("t".into(), 0)), is_passing: true, ..racks };
+        let passing = ReassignmentBlocker { broker: None, example: Some(("t".into(), 0)), is_passing: true, ..racks };
         assert_eq!(held(&passing), "Cannot add a replica to t-0 and 2 other partitions for now");
     }
 

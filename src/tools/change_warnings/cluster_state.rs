@@ -113,7 +113,7 @@ impl ClusterState {
 
     pub(super) async fn load_brokers(&mut self) {
         if self.brokers.is_empty() {
-            self.brokers = BrokerValues::of_all(&self.client).await;
+            self.brokers = BrokerValues::load_all(&self.client).await;
         }
     }
 
@@ -176,7 +176,7 @@ impl BrokerValues {
     }
 
     /// Reads the values of all brokers. Returns none without the DescribeConfigs permission on the cluster.
-    pub(super) async fn of_all(client: &KafkaClient) -> Vec<BrokerValues> {
+    pub(super) async fn load_all(client: &KafkaClient) -> Vec<BrokerValues> {
         // A denied request would be logged as a security event.
         if client.may_on_cluster(Operation::DescribeConfigs).await != Ok(true) {
             return Vec::new();

@@ -10,8 +10,8 @@ use futures_util::future::join_all;
 use super::cluster_state::{ClusterState, REMOTE_STORAGE, is_true};
 use super::warning::{ChangeWarning, WarningKind};
 use ottla_base::ids::Offset;
-use ottla_base::phrases::{byte_size, counted, grouped, time_span};
-use ottla_client::{EARLIEST, KafkaClient, LATEST, PartitionName, Visible};
+use ottla_base::phrases::{byte_size, counted, format_duration, grouped};
+use ottla_client::{EARLIEST, IsolationLevel, KafkaClient, LATEST, PartitionName};
 use ottla_config::queues::DELAY_TARGET;
 
 /// The ListOffsets timestamp for the first offset on local disk (KIP-405).
@@ -35,7 +35,7 @@ type PartitionOffsetMap = BTreeMap<PartitionName, Offset>;
 
 /// The part of a topic that a limit deletes.
 #[derive(Clone, Copy, Default)]
-struct Count {
+struct DeletionEstimate {
     deleted: u64,
     stored: u64,
     checked_partitions: usize,
@@ -44,7 +44,7 @@ struct Count {
 /// One effect on one topic.
 struct Effect {
     description: String,
-    count: Count,
+    count: DeletionEstimate,
     remedy: String,
 }
 
@@ -60,11 +60,11 @@ pub(super) async fn warnings(
     let unexpired = offsets(cluster, topics, |limits| Some(now_ms.saturating_sub(limits.ms?).max(0))).await;
     let tombstones = offsets(cluster, topics, |limits| Some(now_ms.saturating_sub(limits.tombstone_ms?).max(0))).await;
     let local = offsets(cluster, topics, |limits| limits.drops_tier.then_some(EARLIEST_LOCAL)).await;
-    let mut oversized = oversized_topics(&cluster.client, topics).await;
+    let mut estimate_excess = oversized_topics(&cluster.client, topics).await;
     let mut warnings = Vec::new();
     for (topic, limits) in topics {
         let count = |first_kept: &PartitionOffsetMap| {
-            let mut count = Count::default();
+            let mut count = DeletionEstimate::default();
             for name in partitions(cluster, topic) {
                 let (Some(start), Some(end)) = (starts.get(&name), ends.get(&name)) else { continue };
                 // Without a record at or after the time, the broker returns -1.
@@ -76,7 +76,7 @@ pub(super) async fn warnings(
             count
         };
         let mut effects = Vec::from_iter(limits.ms.map(|ms| expiry(topic, ms, count(&unexpired))));
-        if let Some(mut effect) = oversized.remove(topic) {
+        if let Some(mut effect) = estimate_excess.remove(topic) {
             let is_tiered = is_true(cluster.current(topic, REMOTE_STORAGE));
             let all = count(&ends);
             // Sizes are unknown on Kafka and for tiered data, but an empty topic loses nothing.
@@ -94,7 +94,7 @@ pub(super) async fn warnings(
             remedy: "To keep them, leave compact out of cleanup.policy, or use a longer min.compaction.lag.ms".into(),
         }));
         effects.extend(limits.tombstone_ms.map(|ms| Effect {
-            description: format!("tombstones older than {} will be deleted from topic {topic}", time_span(ms)),
+            description: format!("tombstones older than {} will be deleted from topic {topic}", format_duration(ms)),
             count: count(&tombstones),
             remedy: "To let slow consumers see them, use a longer delete.retention.ms".into(),
         }));
@@ -124,7 +124,7 @@ pub(super) fn lacks_unit(ms: i64) -> bool {
 
 impl Effect {
     fn warning(self, cluster: &ClusterState, topic: &str, is_named: bool) -> ChangeWarning {
-        let Count { deleted, stored, checked_partitions } = self.count;
+        let DeletionEstimate { deleted, stored, checked_partitions } = self.count;
         let unchecked = cluster.partitions.get(topic).map_or(1, |all| all.saturating_sub(checked_partitions));
         let mut problem = self.description;
         problem.push_str(&match (checked_partitions, deleted) {
@@ -155,12 +155,12 @@ impl Effect {
     }
 }
 
-fn expiry(topic: &str, ms: i64, count: Count) -> Effect {
+fn expiry(topic: &str, ms: i64, count: DeletionEstimate) -> Effect {
     let mut remedy = "To keep them, use a longer retention time".to_owned();
     if lacks_unit(ms) {
         remedy = format!("{remedy}. {}", unit_hint(ms));
     }
-    let description = format!("records older than {} will be deleted from topic {topic}", time_span(ms));
+    let description = format!("records older than {} will be deleted from topic {topic}", format_duration(ms));
     Effect { description, count, remedy }
 }
 
@@ -170,7 +170,7 @@ async fn oversized_topics(client: &KafkaClient, topics: &BTreeMap<String, Strict
     for chunk in limited.chunks(CONCURRENT_SIZE_REQUESTS) {
         let mut requests = Vec::new();
         for (topic, limit) in chunk {
-            requests.push(oversized(client, topic, *limit));
+            requests.push(estimate_excess(client, topic, *limit));
         }
         effects.extend(join_all(requests).await);
     }
@@ -178,9 +178,9 @@ async fn oversized_topics(client: &KafkaClient, topics: &BTreeMap<String, Strict
 }
 
 /// Estimates the number of records above the size limit from the average record size.
-async fn oversized(client: &KafkaClient, topic: &str, limit: u64) -> (String, Effect) {
+async fn estimate_excess(client: &KafkaClient, topic: &str, limit: u64) -> (String, Effect) {
     let loads = client.partition_loads(topic).await.unwrap_or_default().partitions;
-    let mut count = Count { checked_partitions: loads.len(), ..Count::default() };
+    let mut count = DeletionEstimate { checked_partitions: loads.len(), ..DeletionEstimate::default() };
     let mut excesses = Vec::new();
     for load in loads.values() {
         let stored = load.start.abs_diff(load.end);
@@ -216,7 +216,7 @@ async fn offsets(
     if times.is_empty() {
         return PartitionOffsetMap::new();
     }
-    let listed = cluster.client.offsets_at(&times, Visible::Everything).await;
+    let listed = cluster.client.offsets_at(&times, IsolationLevel::Everything).await;
     listed.into_iter().filter_map(|(name, offset)| Some((name, offset.ok()?))).collect()
 }
 

@@ -28,7 +28,7 @@ struct RetentionLimits {
 pub async fn inherited_value(client: &KafkaClient, config: &ConfigDescription) -> Option<String> {
     let key = &config.effective.name;
     match inherited(key, &BrokerValues::of_topic(std::slice::from_ref(config)), &ChangeSet::default()) {
-        None => inherited(key, BrokerValues::of_all(client).await.first()?, &ChangeSet::default()),
+        None => inherited(key, BrokerValues::load_all(client).await.first()?, &ChangeSet::default()),
         known => known,
     }
 }

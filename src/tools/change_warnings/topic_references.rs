@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::cluster_state::{ClusterState, DEAD_LETTERS_ENABLE, PlannedTopic, is_true};
 use super::warning::{ChangeWarning, WarningKind};
 use crate::delay_routes::routes_involving;
-use ottla_base::phrases::{counted, shell_word};
+use ottla_base::phrases::{counted, shell_quote};
 use ottla_client::diagnostics::delay_overview;
 use ottla_client::{ClientError, ConfigResource, KafkaClient};
 use ottla_config::broker_row;
@@ -105,7 +105,7 @@ fn check_route(cluster: &ClusterState, source: &str, target: &str) -> Option<Cha
                     "topic {target}, the target of delay topic {source}, does not exist. Until it does, no record is \
                      delivered, and the cluster is reported as unhealthy"
                 ),
-                format!("Correct {DELAY_TARGET}, or run `ottla topics create {}{size}`", shell_word(target)),
+                format!("Correct {DELAY_TARGET}, or run `ottla topics create {}{size}`", shell_quote(target)),
             )
         }
         (Some(of_source @ 1..), Some(of_target)) if of_source != of_target => {
@@ -117,7 +117,7 @@ fn check_route(cluster: &ClusterState, source: &str, target: &str) -> Option<Cha
                      unhealthy",
                     counted(of_source, "partition")
                 ),
-                format!("Run `ottla topics alter {} --partitions {}`", shell_word(smaller), of_source.max(of_target)),
+                format!("Run `ottla topics alter {} --partitions {}`", shell_quote(smaller), of_source.max(of_target)),
             )
         }
         (_, None) if changes.is_none() => Some(unchecked(target, &format!("the target of delay topic {source}"))),
@@ -136,7 +136,7 @@ fn check_dead_letter_topic(cluster: &ClusterState, group: &str, topic: &str) -> 
     let prefix = of_brokers(PREFIX).unwrap_or_default();
     let changes = cluster.plan.topics.get(topic);
     let is_created = changes.is_some_and(|changes| changes.is_created);
-    let word = shell_word(topic);
+    let word = shell_quote(topic);
     if !topic.starts_with(prefix) {
         let remedy = format!("Use a name that starts with {prefix:?}, or change the broker setting {PREFIX}");
         return unusable(&format!("does not start with {prefix:?}"), remedy);

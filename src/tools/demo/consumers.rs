@@ -13,8 +13,8 @@ use tokio::sync::Semaphore;
 use super::names::ORDERS;
 use ottla_base::env::Env;
 use ottla_client::{
-    ClientError, CoordinatorType, Destination, GroupConsumer, GroupConsumerSettings, KafkaClient, ResetPolicy,
-    TopicInterest, Visible, text,
+    ClientError, CoordinatorType, Destination, GroupConsumer, GroupConsumerSettings, IsolationLevel, KafkaClient,
+    OffsetResetPolicy, TopicSubscription, text,
 };
 
 const LAG_MAX_MS: i64 = 15 * 60_000;
@@ -37,13 +37,13 @@ pub(super) async fn run(group: &'static str, pace: Pace, for_group: KafkaClient,
     _ = remove_previous_members(&for_group, group).await;
     let settings = GroupConsumerSettings {
         group: group.to_owned(),
-        reset: ResetPolicy::Earliest,
+        reset: OffsetResetPolicy::Earliest,
         commits_itself: false,
-        visible: Visible::Everything,
+        visible: IsolationLevel::Everything,
         memory: Arc::new(Semaphore::new(BUFFER_BYTES)),
     };
     let mut consumer = GroupConsumer::new(for_group, for_records, settings);
-    consumer.subscribe(TopicInterest::Listed(BTreeSet::from([ORDERS.to_owned()])));
+    consumer.subscribe(TopicSubscription::Listed(BTreeSet::from([ORDERS.to_owned()])));
     loop {
         _ = process(&env, &mut consumer, pace).await;
         env.sleep(Duration::from_secs(if pace == Pace::Lags { 3 } else { 1 })).await;

@@ -10,7 +10,8 @@ use crate::records::{KeyOrValue, LoadedSchema, SchemaLoadFailure, SchemaLoader, 
 use crate::remote_registry::{RemoteRegistry, SchemaDraft};
 use ottla_base::ids::PartitionIndex;
 use ottla_client::{
-    ClientError, ConfigChange, ConfigResource, ConfigSource, KafkaClient, LATEST, PartitionName, TopicPlan, Visible,
+    ClientError, ConfigChange, ConfigResource, ConfigSource, IsolationLevel, KafkaClient, LATEST, PartitionName,
+    TopicPlan,
 };
 use ottla_config::queues::DELAY_TARGET;
 
@@ -70,7 +71,7 @@ pub(super) async fn create_topics(client: &KafkaClient) -> Result<BTreeMap<&'sta
     for (name, ..) in TOPICS {
         let Some(topic) = client.topic(name).await? else { continue };
         let partitions = Vec::from_iter(topic.partitions.iter().map(|it| PartitionName::new(name, it.partition_index)));
-        if is_unwritten(client, &partitions).await? {
+        if is_never_written(client, &partitions).await? {
             empty.push(name);
         } else if !has_demo_retention(client, name).await? {
             return Err(DemoError::ForeignTopic(name));
@@ -121,9 +122,10 @@ async fn register(
     loader.named(id_in(&registered)?, subject).await
 }
 
-async fn is_unwritten(client: &KafkaClient, partitions: &[PartitionName]) -> Result<bool, ClientError> {
+async fn is_never_written(client: &KafkaClient, partitions: &[PartitionName]) -> Result<bool, ClientError> {
     let times = BTreeMap::from_iter(partitions.iter().map(|name| (name.clone(), LATEST)));
-    let ends = client.offsets_at(&times, Visible::Everything).await.into_values().collect::<Result<Vec<_>, _>>()?;
+    let ends =
+        client.offsets_at(&times, IsolationLevel::Everything).await.into_values().collect::<Result<Vec<_>, _>>()?;
     Ok(ends.iter().all(|end| *end == 0))
 }
 

@@ -12,7 +12,7 @@ use super::mailer::{BUSY_DOMAIN, UNKNOWN_DOMAIN};
 use super::names::{EMAILS, LATER_EMAILS, ORDERS, PAYMENTS, STOCK};
 use crate::records::LoadedSchema;
 use ottla_base::ids::{PartitionIndex, WallMillis};
-use ottla_client::{ClientError, KafkaClient, PartitionName, RetryPolicy, Visible, partition_of};
+use ottla_client::{ClientError, IsolationLevel, KafkaClient, PartitionName, RetryPolicy, partition_of};
 use ottla_records::BatchBuilder;
 use ottla_schemas::JsonStyle;
 use ottla_schemas::json::Json;
@@ -50,7 +50,7 @@ impl Storefront {
     pub(super) async fn backfill(&self, client: &KafkaClient) -> Result<(), ClientError> {
         let now_ms = client.env().wall_ms();
         let since = BTreeMap::from([(PartitionName::new(ORDERS, 0), now_ms - BACKFILL_MS)]);
-        let recent = client.offsets_at(&since, Visible::Everything).await;
+        let recent = client.offsets_at(&since, IsolationLevel::Everything).await;
         if recent.into_values().any(|offset| offset.is_ok_and(|offset| offset >= 0)) {
             return Ok(());
         }

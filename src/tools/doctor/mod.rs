@@ -13,7 +13,7 @@ use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest};
 use kafka_protocol::protocol::StrBytes;
 
 use ottla_base::error::ErrorCode;
-use ottla_client::{Address, BrokerAddress, ClientError, Connector, Destination, KafkaClient, PeerFailed};
+use ottla_client::{Address, BrokerAddress, ClientError, Connector, Destination, KafkaClient, PeerRequestError};
 pub use report::ProbeReport;
 
 const CLIENT_ID: &str = "ottla-doctor";
@@ -67,7 +67,7 @@ async fn versions(client: &KafkaClient, address: &Address) -> Result<(Advertised
     }
     let response = match response {
         Ok(response) if response.error_code != unsupported => response,
-        Err(ClientError::NoResponse { failure: PeerFailed::NotSent(why), .. }) => return Err(why),
+        Err(ClientError::NoResponse { failure: PeerRequestError::NotSent(why), .. }) => return Err(why),
         _ => return Err(format!("{address} did not respond to ApiVersions v3 (Kafka 2.4 or later). {SECURITY_HINT}")),
     };
     if response.error_code != 0 {

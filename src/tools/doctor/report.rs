@@ -58,7 +58,7 @@ pub struct ProbeReport {
 
 impl ProbeReport {
     /// True if every API of Kafka 4.4 is served in all its versions and every behaviour was as expected.
-    pub fn is_like_kafka(&self) -> bool {
+    pub fn is_kafka_compatible(&self) -> bool {
         let apis = self.apis.iter().all(|api| matches!(api.comparison, Comparison::Same | Comparison::Extra));
         apis && self.checks.iter().all(|check| check.outcome.is_ok())
     }

@@ -8,16 +8,16 @@ use ottla_client::{PartitionName, TopicDescription};
 
 /// A topic such as `orders`, or `orders:0,2` for some of its partitions.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct TopicChoice {
+pub struct TopicSelector {
     pub topic: String,
     /// `None` selects all partitions.
     pub partitions: Option<Vec<PartitionIndex>>,
 }
 
-impl FromStr for TopicChoice {
+impl FromStr for TopicSelector {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<TopicChoice, String> {
+    fn from_str(text: &str) -> Result<TopicSelector, String> {
         let index = |text: &str| {
             let index = text.trim().parse().ok().filter(|index| *index >= 0);
             index.ok_or_else(|| format!("'{text}' is not a valid partition number"))
@@ -29,28 +29,28 @@ impl FromStr for TopicChoice {
         if topic.is_empty() {
             return Err("expected TOPIC, or TOPIC:0,1 to select partitions".into());
         }
-        Ok(TopicChoice { topic: topic.to_owned(), partitions })
+        Ok(TopicSelector { topic: topic.to_owned(), partitions })
     }
 }
 
-impl TopicChoice {
+impl TopicSelector {
     /// The selected partitions, whether or not they exist. `None` if a whole topic is selected and it does not exist.
     /// `topics` must be sorted by name.
     pub fn among(&self, topics: &[TopicDescription]) -> Option<BTreeSet<PartitionName>> {
         let name = |index: PartitionIndex| PartitionName::new(&self.topic, index);
         match &self.partitions {
             Some(indexes) => Some(indexes.iter().copied().map(name).collect()),
-            None => Some(topic_named(topics, &self.topic)?.partitions.iter().map(|it| name(it.index)).collect()),
+            None => Some(find_topic_by_name(topics, &self.topic)?.partitions.iter().map(|it| name(it.index)).collect()),
         }
     }
 }
 
 /// Finds a topic in `topics`, which must be sorted by name.
-pub(super) fn topic_named<'a>(topics: &'a [TopicDescription], name: &str) -> Option<&'a TopicDescription> {
+pub(super) fn find_topic_by_name<'a>(topics: &'a [TopicDescription], name: &str) -> Option<&'a TopicDescription> {
     topics.get(topics.binary_search_by(|topic| topic.name.as_str().cmp(name)).ok()?)
 }
 
-/// Formats partitions as `orders:0,1 payments:3`, in the syntax of [`TopicChoice`], with `separator` between the
+/// Formats partitions as `orders:0,1 payments:3`, in the syntax of [`TopicSelector`], with `separator` between the
 /// topics.
 pub fn partition_list(sorted: &[PartitionName], separator: &str) -> String {
     let topics = sorted.chunk_by(|one, next| one.topic == next.topic).map(|names| {
@@ -66,7 +66,7 @@ mod tests {
 
     #[test]
     fn a_topic_is_named_whole_or_by_partitions() {
-        let read = |text: &str| text.parse().map(|choice: TopicChoice| (choice.topic, choice.partitions));
+        let read = |text: &str| text.parse().map(|choice: TopicSelector| (choice.topic, choice.partitions));
         assert_eq!(read("a.b"), Ok(("a.b".into(), None)));
         assert_eq!(read("a:2, 0"), Ok(("a".into(), Some(vec![2, 0]))));
         for wrong in ["", ":0", "a:", "a:-1", "a:0:1", "a:0,,1", "a:4294967296"] {

@@ -6,11 +6,11 @@ use ottla_admin::delays::{
     DeadLetterCause, DeadLetterFailure, RECENT_DELIVERIES_MS, RecordRange, ShareProblem, ShareRetries,
 };
 use ottla_base::ids::WallMillis;
-use ottla_base::phrases::{counted, shell_word, time_span};
+use ottla_base::phrases::{counted, format_duration, shell_quote};
 
 /// The recent problems of a group, the most severe first.
 pub(super) fn problems(group: &str, retries: &ShareRetries, now_ms: WallMillis) -> Vec<GroupFinding> {
-    let age = |problem| retries.age_ms(problem, now_ms).map(|ms| time_span(ms - ms % 1000));
+    let age = |problem| retries.age_ms(problem, now_ms).map(|ms| format_duration(ms - ms % 1000));
     let failure = retries.last_dead_letter_failure.as_ref().zip(age(ShareProblem::DeadLettersFailing));
     let found = [
         failure.map(|(failure, age)| failed_dead_letters(retries, failure, &age)),
@@ -35,7 +35,7 @@ pub(super) fn redeliveries(retries: &ShareRetries, now_ms: WallMillis) -> Option
     let advice = format!(
         "The last was {} ago. A record is delivered again if its consumer releases it, or exits without acknowledging \
          it.",
-        time_span(age_ms - age_ms % 1000)
+        format_duration(age_ms - age_ms % 1000)
     );
     let sentence = format!("The group has had {}", counted(retries.redeliveries, "repeated delivery attempt"));
     Some(finding(GroupHealth::Neutral, &sentence, &advice))
@@ -68,7 +68,7 @@ fn failed_dead_letters(retries: &ShareRetries, failure: &DeadLetterFailure, age:
     let first = retries.failed_ranges.first();
     let read = first.map(|RecordRange { topic, partition, first, last, .. }| {
         let until = last.saturating_add(1);
-        format!("ottla consume {} --partition {partition} --from {first} --until {until}", shell_word(topic))
+        format!("ottla consume {} --partition {partition} --from {first} --until {until}", shell_quote(topic))
     });
     GroupFinding {
         commands: command.into_iter().chain(read).collect(),
@@ -80,7 +80,7 @@ fn failed_dead_letters(retries: &ShareRetries, failure: &DeadLetterFailure, age:
 /// What to do about a failure, and the command that does it.
 fn remedy(failure: &DeadLetterFailure) -> (&'static str, Option<String>) {
     const ENABLE: &str = "errors.deadletterqueue.group.enable=true";
-    let topic = shell_word(&failure.topic);
+    let topic = shell_quote(&failure.topic);
     match failure.cause {
         DeadLetterCause::MissingTopic => (
             "Create the topic, or correct the group's errors.deadletterqueue.topic.name.",
@@ -140,6 +140,6 @@ fn expired_locks(group: &str, retries: &ShareRetries, age: &str) -> GroupFinding
          If a poll returns several slow jobs, limit it with ottla.share.max.poll.records.",
         counted(retries.redeliveries, "repeated delivery attempt")
     );
-    let limit = format!("ottla configs set --group {} ottla.share.max.poll.records=1", shell_word(group));
+    let limit = format!("ottla configs set --group {} ottla.share.max.poll.records=1", shell_quote(group));
     GroupFinding { commands: vec![limit], ..finding(GroupHealth::Troubled, &sentence, &advice) }
 }

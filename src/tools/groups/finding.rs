@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use ottla_admin::groups::GroupLag;
 use ottla_base::ids::{Offset, PartitionIndex};
-use ottla_base::phrases::{counted, time_span};
+use ottla_base::phrases::{counted, format_duration};
 
 /// The severity of a finding.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
@@ -42,7 +42,7 @@ pub struct RecordPosition {
 
 /// Formats a lag, such as `7 offsets (5 s) behind`.
 pub(super) fn behind(lag: &GroupLag) -> String {
-    let time = lag.time_ms.map(|ms| format!(" ({})", time_span(ms))).unwrap_or_default();
+    let time = lag.time_ms.map(|ms| format!(" ({})", format_duration(ms))).unwrap_or_default();
     format!("{}{time} behind", counted(lag.offsets.unwrap_or(0), "offset"))
 }
 

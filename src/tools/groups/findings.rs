@@ -6,7 +6,7 @@ use super::report::GroupReport;
 use ottla_admin::group_pages::is_rebalancing;
 use ottla_admin::groups::{GroupLag, GroupOverview, LagTrend, RECENT_REBALANCES_MS, Rebalance};
 use ottla_base::ids::{DELAY_GROUP_PREFIX, WallMillis};
-use ottla_base::phrases::{counted, time_span};
+use ottla_base::phrases::{counted, format_duration};
 
 /// A deletion by retention that is further in the future than this is not reported.
 const NEAR_DELETION_MS: i64 = 86_400_000;
@@ -45,7 +45,7 @@ impl GroupReport {
         let age_ms = Some(now_ms.saturating_sub(fault.at_ms)).filter(|age_ms| *age_ms < RECENT_REBALANCES_MS)?;
         let count = self.overview.recent_rebalances;
         let advice = fault.advice.as_deref().unwrap_or_default();
-        let age = time_span(age_ms - age_ms % 1000);
+        let age = format_duration(age_ms - age_ms % 1000);
         let count = counted(count, "rebalance");
         let advice = format!("This happened {age} ago; the group has had {count} in the last hour. {advice}");
         Some(finding(GroupHealth::Troubled, fault.sentence.trim_end_matches('.'), advice.trim_end()))
@@ -114,10 +114,10 @@ impl GroupReport {
         let lag = &self.overview.lag;
         let (health, rest) = match (lag.trend, lag.catch_up_ms) {
             _ if lag.offsets == Some(0) => return finding(Well, "The group is caught up", ""),
-            (LagTrend::Shrinking, Some(ms)) => (Well, format!(" and will catch up in about {}", time_span(ms))),
+            (LagTrend::Shrinking, Some(ms)) => (Well, format!(" and will catch up in about {}", format_duration(ms))),
             (LagTrend::Shrinking, None) => (Well, " and is catching up".into()),
             (LagTrend::Steady, _) => (Well, " and is keeping up with the producers".into()),
-            (LagTrend::Growing, _) => return self.falling_behind(),
+            (LagTrend::Growing, _) => return self.growing_lag_finding(),
             (LagTrend::Stalled, _) => return self.stalled(),
             (LagTrend::CaughtUp | LagTrend::Unknown, _) => (Neutral, String::new()),
         };
@@ -141,14 +141,14 @@ pub fn rebalance_details(rebalance: &Rebalance) -> Vec<String> {
     let moved = moved.unwrap_or_default();
     let members = counted(rebalance.members, "member");
     let course = match rebalance.duration_ms {
-        Some(ms) => format!("The rebalance took {}{moved} and ended with {members}.", time_span(ms)),
+        Some(ms) => format!("The rebalance took {}{moved} and ended with {members}.", format_duration(ms)),
         None => "The rebalance is still in progress.".to_owned(),
     };
     let slowest = rebalance.slowest.as_ref().zip(rebalance.slowest_ms).filter(|(_, ms)| *ms >= 1000);
     let details = [
         reason.map(|reason| format!("Reason reported by the client: \"{reason}\".")),
         rebalance.is_rebalance.then_some(course),
-        slowest.map(|(member, ms)| format!("The group waited {} for {}.", time_span(ms), member.client_id)),
+        slowest.map(|(member, ms)| format!("The group waited {} for {}.", format_duration(ms), member.client_id)),
         rebalance.advice.clone(),
     ];
     rebalance.also.iter().cloned().chain(details.into_iter().flatten()).collect()
@@ -167,7 +167,7 @@ fn retention(lag: &GroupLag) -> Option<GroupFinding> {
     let is_late = |ms: i64| lag.trend == LagTrend::Stalled || lag.time_ms.is_some_and(|behind_ms| ms <= behind_ms);
     let when = match lag.deletion_ms.filter(|ms| *ms < NEAR_DELETION_MS && is_late(*ms))? {
         0 => "at any moment".to_owned(),
-        ms => format!("in {}", time_span(ms)),
+        ms => format!("in {}", format_duration(ms)),
     };
     let setting = if lag.deletion_by_size { "retention.bytes" } else { "retention.ms" };
     let advice = format!("Increase the topic's {setting} until the group has caught up.");

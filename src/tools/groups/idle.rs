@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use super::failure::GroupChangeError;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::Offset;
-use ottla_client::{GroupFamily, GroupListing, GroupMembership, KafkaClient, PartitionName};
+use ottla_client::{GroupListing, GroupMembership, KafkaClient, ListedGroupType, PartitionName};
 
 /// A group that had no members when it was looked up.
 pub struct IdleGroup {
     /// `None` if there is no such group.
-    pub family: Option<GroupFamily>,
+    pub family: Option<ListedGroupType>,
     /// The group's offsets in the topics that the client may describe.
     pub offsets: BTreeMap<PartitionName, Offset>,
 }
@@ -47,7 +47,7 @@ pub async fn delete_offsets(
     names: &[PartitionName],
 ) -> Result<(), GroupChangeError> {
     let deleted = match group.family {
-        GroupFamily::Share => client.delete_share_offsets(&group.id, names).await,
+        ListedGroupType::Share => client.delete_share_offsets(&group.id, names).await,
         _ => client.delete_offsets(&group.id, names).await,
     };
     match deleted {

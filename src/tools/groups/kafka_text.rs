@@ -15,7 +15,8 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::Offset;
 use ottla_base::phrases::printable;
 use ottla_client::{
-    BrokerDescription, ClientError, GroupListing, GroupMembership, KeptOffset, MemberDescription, PartitionName,
+    BrokerDescription, ClientError, GroupListing, GroupMembership, GroupPartitionOffset, MemberDescription,
+    PartitionName,
 };
 
 const MISSING: &str = "-";
@@ -59,7 +60,7 @@ pub fn listed(groups: &[(GroupListing, String)], with_type: bool, with_state: bo
 /// The output of `--describe --offsets`; empty for a group without partitions.
 pub fn offsets(
     group: &GroupMembership,
-    committed: &BTreeMap<PartitionName, KeptOffset>,
+    committed: &BTreeMap<PartitionName, GroupPartitionOffset>,
     ends: &BTreeMap<PartitionName, Offset>,
     is_verbose: bool,
 ) -> String {
@@ -76,15 +77,15 @@ pub fn offsets(
     let lag = |name: &PartitionName| Some(ends.get(name)?.saturating_sub(committed.get(name)?.offset));
     let epoch = |name: &PartitionName| committed.get(name)?.leader_epoch;
     let table = ToolTable::new(&rows)
-        .fitted("GROUP", 15, |_| group.listing.id.clone())
-        .fitted("TOPIC", 15, |(name, _)| name.topic.clone())
+        .fitted_column("GROUP", 15, |_| group.listing.id.clone())
+        .fitted_column("TOPIC", 15, |(name, _)| name.topic.clone())
         .fixed("PARTITION", 10, |(name, _)| name.partition.to_string())
         .when(is_verbose, |table| table.fixed("LEADER-EPOCH", 15, |(name, _)| known(epoch(name))))
         .fixed("CURRENT-OFFSET", 15, |(name, _)| known(committed.get(*name).map(|kept| kept.offset)))
         .fixed("LOG-END-OFFSET", 15, |(name, _)| known(ends.get(*name)))
         .fixed("LAG", 15, |(name, _)| known(lag(name)))
-        .fitted("CONSUMER-ID", 15, |(_, member)| known(member.map(|member| &member.id)))
-        .fitted("HOST", 15, |(_, member)| known(member.map(|member| &member.client_host)))
+        .fitted_column("CONSUMER-ID", 15, |(_, member)| known(member.map(|member| &member.id)))
+        .fitted_column("HOST", 15, |(_, member)| known(member.map(|member| &member.client_host)))
         .fixed("CLIENT-ID", 0, |(_, member)| known(member.map(|member| &member.client_id)));
     format!("\n{}", table.text())
 }
@@ -96,19 +97,19 @@ pub fn members(group: &GroupMembership, is_verbose: bool) -> String {
     let is_migrating = [true, false].iter().all(|wanted| group.members.iter().any(|it| it.is_classic == *wanted));
     let partitions = |names: &[PartitionName]| known((!names.is_empty()).then(|| partition_list(names, ";")));
     let table = ToolTable::new(&group.members)
-        .fitted("GROUP", 15, |_| group.listing.id.clone())
-        .fitted("CONSUMER-ID", 15, |member| member.id.clone())
-        .when(has_instances, |table| table.fitted("GROUP-INSTANCE-ID", 17, instance))
-        .fitted("HOST", 15, |member| member.client_host.clone())
-        .fitted("CLIENT-ID", 15, |member| member.client_id.clone())
+        .fitted_column("GROUP", 15, |_| group.listing.id.clone())
+        .fitted_column("CONSUMER-ID", 15, |member| member.id.clone())
+        .when(has_instances, |table| table.fitted_column("GROUP-INSTANCE-ID", 17, instance))
+        .fitted_column("HOST", 15, |member| member.client_host.clone())
+        .fitted_column("CLIENT-ID", 15, |member| member.client_id.clone())
         .fixed("#PARTITIONS", 15, |member| member.assignment.len().to_string());
     let table = match is_verbose {
         false => table.fixed("", 0, |_| String::new()),
         true => table
             .fixed("CURRENT-EPOCH", 15, |member| known(member.epoch))
-            .fitted("CURRENT-ASSIGNMENT", 20, |member| partitions(&member.assignment))
+            .fitted_column("CURRENT-ASSIGNMENT", 20, |member| partitions(&member.assignment))
             .fixed("TARGET-EPOCH", 15, |_| known(group.epochs.map(|(_, target)| target)))
-            .fitted("TARGET-ASSIGNMENT", 20, |member| partitions(&member.target))
+            .fitted_column("TARGET-ASSIGNMENT", 20, |member| partitions(&member.target))
             .when(is_migrating, |table| table.fixed("UPGRADED", 0, |member| (!member.is_classic).to_string())),
     };
     format!("\n{}", table.text())
@@ -118,8 +119,8 @@ pub fn members(group: &GroupMembership, is_verbose: bool) -> String {
 pub fn state(group: &GroupMembership, brokers: &[BrokerDescription], is_verbose: bool) -> String {
     let coordinator = brokers.iter().find(|broker| broker.id == group.listing.coordinator);
     let table = ToolTable::new(std::slice::from_ref(group))
-        .fitted("GROUP", 15, |group| group.listing.id.clone())
-        .fitted("COORDINATOR (ID)", 25, |_| {
+        .fitted_column("GROUP", 15, |group| group.listing.id.clone())
+        .fitted_column("COORDINATOR (ID)", 25, |_| {
             known(coordinator.map(|it| format!("{}:{}  ({})", it.host, it.port, it.id)))
         })
         .fixed("ASSIGNMENT-STRATEGY", 20, |group| known(Some(&group.assignor).filter(|name| !name.is_empty())))
@@ -142,7 +143,7 @@ pub fn resets(plans: &[ResetPlan]) -> String {
     let rows: Vec<_> = rows.collect();
     let table = ToolTable::new(&rows)
         .fixed("GROUP", width, |(group, _)| group.to_string())
-        .fitted("TOPIC", 15, |(_, change)| change.topic.clone())
+        .fitted_column("TOPIC", 15, |(_, change)| change.topic.clone())
         .fixed("PARTITION", 10, |(_, change)| change.partition.to_string())
         .fixed("NEW-OFFSET", 0, |(_, change)| change.to.to_string());
     format!("\n{}", table.text())
@@ -153,7 +154,7 @@ pub fn resets(plans: &[ResetPlan]) -> String {
 pub fn deleted_offsets(mut rows: Vec<(PartitionName, Option<String>)>) -> String {
     rows.sort_by_cached_key(|(name, _)| format!("{}{}", name.topic, name.partition));
     let table = ToolTable::new(&rows)
-        .fitted("TOPIC", 15, |(name, _)| name.topic.clone())
+        .fitted_column("TOPIC", 15, |(name, _)| name.topic.clone())
         .fixed("PARTITION", 10, |(name, _)| known(Some(name.partition).filter(|index| *index >= 0)))
         .fixed("STATUS", 15, |(_, why)| why.as_ref().map_or("Successful".into(), |why| format!("Error: {why}")));
     format!("\n{}", table.text())
@@ -172,7 +173,7 @@ pub fn exception(code: ErrorCode, message: Option<&str>) -> String {
 
 /// Formats the Java exception for a failed group request. A client that may not describe the group already fails at the
 /// coordinator lookup.
-pub fn exception_of_call(group: &str, error: &ClientError) -> String {
+pub fn request_exception(group: &str, error: &ClientError) -> String {
     let is_unseen = error.code() == ErrorCode::GroupAuthorizationFailed
         && matches!(error, ClientError::Refused { api: FindCoordinatorRequest::KEY, .. });
     let key = format!("CoordinatorKey(idValue='{}', type=GROUP)", printable(group));
@@ -198,7 +199,7 @@ impl<'a, T> ToolTable<'a, T> {
     }
 
     /// Adds a column that is as wide as its longest cell.
-    fn fitted(self, heading: &str, width_min: usize, cell: impl Fn(&T) -> String) -> Self {
+    fn fitted_column(self, heading: &str, width_min: usize, cell: impl Fn(&T) -> String) -> Self {
         let width = self.rows.iter().map(|row| printable(&cell(row)).chars().count()).fold(width_min, usize::max);
         self.fixed(heading, width, cell)
     }

@@ -7,12 +7,12 @@ use super::finding::{GroupFinding, GroupHealth, RecordPosition, behind, finding}
 use super::report::{BacklogKeys, GroupReport, ReportedPartition};
 use ottla_admin::groups::LagTrend;
 use ottla_base::error::ErrorCode;
-use ottla_base::phrases::{counted, shell_word};
+use ottla_base::phrases::{counted, shell_quote};
 use ottla_client::KafkaClient;
 use ottla_client::diagnostics::{FrequentKey, percent, range_keys};
 
 /// A key is considered the cause of a partition's lag if it has at least this share of the unread records.
-const HOT_SHARE: f64 = 0.5;
+const HOT_KEY_RATIO: f64 = 0.5;
 /// The maximum number of stalled partitions that a finding lists besides the first.
 const PARTITIONS_NAMED: usize = 5;
 
@@ -21,7 +21,7 @@ impl GroupReport {
     pub fn partition_to_sample(&self) -> Option<&ReportedPartition> {
         // The members of a share group read the same partitions, so keys do not limit them.
         let is_relevant = self.overview.lag.trend == LagTrend::Growing && self.overview.group_type != "share";
-        self.worst(LagTrend::Growing).filter(|partition| is_relevant && !partition.readers.is_empty())
+        self.worst_partition(LagTrend::Growing).filter(|partition| is_relevant && !partition.readers.is_empty())
     }
 
     /// Samples [`GroupReport::partition_to_sample`] with the permissions of `client`.
@@ -29,7 +29,7 @@ impl GroupReport {
         let Some(it) = self.partition_to_sample() else { return BacklogKeys::NoHotKey };
         let Some(position) = first_unread(it) else { return BacklogKeys::NoHotKey };
         match Box::pin(range_keys(client, &it.topic, it.partition, position.offset..it.end.unwrap_or(0))).await {
-            Ok(found) => match (found.hottest().filter(|key| key.share >= HOT_SHARE), &found.incomplete) {
+            Ok(found) => match (found.hottest().filter(|key| key.share >= HOT_KEY_RATIO), &found.incomplete) {
                 (Some(key), _) => BacklogKeys::Hot(key.clone()),
                 (None, Some(why)) => BacklogKeys::Failed(why.clone()),
                 (None, None) => BacklogKeys::NoHotKey,
@@ -42,33 +42,35 @@ impl GroupReport {
     /// The finding for a group with members whose trend is [`LagTrend::Stalled`].
     pub(super) fn stalled(&self) -> GroupFinding {
         let whole = format!("The group is {} and has stalled", behind(&self.overview.lag));
-        let Some((worst, record)) = self.worst(LagTrend::Stalled).and_then(|it| Some((it, first_unread(it)?))) else {
+        let Some((worst_partition, record)) =
+            self.worst_partition(LagTrend::Stalled).and_then(|it| Some((it, first_unread(it)?)))
+        else {
             return finding(GroupHealth::Troubled, &whole, "");
         };
         let with_trend =
             |trends: &'static [LagTrend]| self.partitions.iter().filter(|it| trends.contains(&it.lag.trend));
         let stalled = with_trend(&[LagTrend::Stalled]).count();
         let healthy = with_trend(&[LagTrend::CaughtUp, LagTrend::Shrinking, LagTrend::Steady]).count();
-        let stuck = format!("{} is stuck at offset {}", worst.name(), record.offset);
+        let stuck = format!("{} is stuck at offset {}", worst_partition.name(), record.offset);
         let sentence = match self.partitions.len() + self.partitions_left_out {
             all if all == stalled => format!("{whole}: {stuck}"),
             all => format!("The group has stalled in {stalled} of {}: {stuck}", counted(all, "partition")),
         };
-        let others = with_trend(&[LagTrend::Stalled]).filter(|it| !std::ptr::eq(*it, worst));
+        let others = with_trend(&[LagTrend::Stalled]).filter(|it| !std::ptr::eq(*it, worst_partition));
         let others = Vec::from_iter(others.take(PARTITIONS_NAMED).map(ReportedPartition::name)).join(", ");
         let more = if stalled > PARTITIONS_NAMED + 1 { " and more" } else { "" };
         let advice = [
-            format!("That partition is {}. {}", behind(&worst.lag), self.assignee(worst)),
+            format!("That partition is {}. {}", behind(&worst_partition.lag), self.assignee(worst_partition)),
             if others.is_empty() { String::new() } else { format!("Also stalled: {others}{more}.") },
             if healthy == 0 {
                 String::new()
             } else {
                 format!("The group keeps up in {}.", counted(healthy, "partition"))
             },
-            self.stall_remedy(worst).to_owned(),
+            self.stall_remedy(worst_partition).to_owned(),
         ];
         let RecordPosition { topic, partition, offset } = &record;
-        let read = format!("ottla consume {} --partition {partition} --from {offset} -n 1", shell_word(topic));
+        let read = format!("ottla consume {} --partition {partition} --from {offset} -n 1", shell_quote(topic));
         GroupFinding {
             commands: vec![read],
             record: Some(record),
@@ -77,10 +79,17 @@ impl GroupReport {
     }
 
     /// The finding for a group with members whose trend is [`LagTrend::Growing`].
-    pub(super) fn falling_behind(&self) -> GroupFinding {
+    pub(super) fn growing_lag_finding(&self) -> GroupFinding {
         let sentence = format!("The group is {} and is falling further behind", behind(&self.overview.lag));
-        let Some(worst) = self.worst(LagTrend::Growing) else { return finding(GroupHealth::Troubled, &sentence, "") };
-        let place = format!("Partition {} is {}. {}", worst.name(), behind(&worst.lag), self.assignee(worst));
+        let Some(worst_partition) = self.worst_partition(LagTrend::Growing) else {
+            return finding(GroupHealth::Troubled, &sentence, "");
+        };
+        let place = format!(
+            "Partition {} is {}. {}",
+            worst_partition.name(),
+            behind(&worst_partition.lag),
+            self.assignee(worst_partition)
+        );
         if self.overview.group_type == "share" {
             let advice = format!(
                 "{place} If some consumers are idle while others hold many records, set ottla.share.max.poll.records. \
@@ -99,7 +108,7 @@ impl GroupReport {
             BacklogKeys::Denied => "To check for a hot key, you need Read permission on the topic.".to_owned(),
             BacklogKeys::Failed(why) => format!("Could not check for a hot key: {}.", why.trim_end_matches('.')),
         };
-        finding(GroupHealth::Troubled, &sentence, &joined([place, keys, self.capacity_remedy(worst)]))
+        finding(GroupHealth::Troubled, &sentence, &joined([place, keys, self.capacity_remedy(worst_partition)]))
     }
 
     /// A sentence that says who consumes a partition.
@@ -116,7 +125,7 @@ impl GroupReport {
 
     /// The partition with this trend that has the most lag. Assigned partitions take priority, because the others may
     /// have only leftover offsets.
-    fn worst(&self, trend: LagTrend) -> Option<&ReportedPartition> {
+    fn worst_partition(&self, trend: LagTrend) -> Option<&ReportedPartition> {
         let candidates = self.partitions.iter().rev().filter(|partition| partition.lag.trend == trend);
         candidates.max_by_key(|partition| (!partition.readers.is_empty(), partition.lag.offsets))
     }

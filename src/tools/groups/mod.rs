@@ -15,11 +15,11 @@ pub mod plan_file;
 mod report;
 mod reset;
 
-pub use choice::{TopicChoice, partition_list};
+pub use choice::{TopicSelector, partition_list};
 pub use failure::GroupChangeError;
 pub use finding::{GroupFinding, GroupHealth, RecordPosition, finding};
 pub use findings::{rebalance_details, topic_list};
 pub use idle::{IdleGroup, delete_group, delete_offsets};
 pub use ottla_admin::group_pages::{is_rebalancing, type_name};
 pub use report::{BacklogKeys, GroupReport, ReportedMember, ReportedPartition, log_ends, overviews_by_admin_api};
-pub use reset::{OffsetMove, PlannedReset, ResetPlan, ResetTarget, apply_reset, plan_reset};
+pub use reset::{GroupOffsetChange, PlannedReset, ResetPlan, ResetTarget, apply_reset, plan_reset};

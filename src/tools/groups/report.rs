@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
 
-use super::choice::{partition_list, topic_named};
+use super::choice::{find_topic_by_name, partition_list};
 use super::reset::LOG_END;
 use ottla_admin::delays::ShareRetries;
 use ottla_admin::groups::{GroupDetails, GroupLag, GroupOverview, GroupPartitionLag, LagTrend, Rebalance};
@@ -14,14 +14,16 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, Offset, PartitionIndex, WallMillis};
 use ottla_base::phrases::counted;
 use ottla_client::diagnostics::{FrequentKey, share_retries};
-use ottla_client::{ClientError, GroupMembership, KafkaClient, KeptOffset, MemberDescription, PartitionName, Visible};
+use ottla_client::{
+    ClientError, GroupMembership, GroupPartitionOffset, IsolationLevel, KafkaClient, MemberDescription, PartitionName,
+};
 
 /// The number of groups that are queried concurrently.
 const GROUPS_AT_ONCE: usize = 16;
 /// The maximum number of topics in an overview, the same as in a coordinator's overview.
 const TOPICS_NAMED: usize = 20;
 
-type KeptOffsets = BTreeMap<PartitionName, KeptOffset>;
+type RetainedOffsets = BTreeMap<PartitionName, GroupPartitionOffset>;
 
 /// The full report on one group.
 #[derive(Debug, Serialize)]
@@ -88,7 +90,7 @@ pub struct ReportedPartition {
 impl GroupReport {
     /// `None` if there is no such group.
     pub async fn of(client: &KafkaClient, id: &str) -> Result<Option<GroupReport>, ClientError> {
-        let Some(mut report) = GroupReport::of_commits(client, id).await? else { return Ok(None) };
+        let Some(mut report) = GroupReport::from_commits(client, id).await? else { return Ok(None) };
         if report.overview.group_type == "share" && report.counted_since_ms.is_some() {
             report.retries = share_retries(client, id).await.ok();
         }
@@ -106,14 +108,14 @@ impl GroupReport {
         self.partitions.iter().filter(|partition| partition.committed.is_none() && partition.end != Some(0)).count()
     }
 
-    async fn of_commits(client: &KafkaClient, id: &str) -> Result<Option<GroupReport>, ClientError> {
+    async fn from_commits(client: &KafkaClient, id: &str) -> Result<Option<GroupReport>, ClientError> {
         let Some(group) = client.describe_any_group(id).await? else { return Ok(None) };
         match client.group_facts(id).await {
             Err(error) if error.lacks_facts() => {}
             details => return Ok(details?.map(|details| GroupReport::joined(group, details))),
         }
         let offsets = client.offsets_of_group(&group.listing).await?;
-        let details = plain_details(&group, &offsets, &log_ends(client, offsets.keys()).await?);
+        let details = fallback_details(&group, &offsets, &log_ends(client, offsets.keys()).await?);
         Ok(Some(GroupReport { counted_since_ms: None, ..GroupReport::joined(group, details) }))
     }
 
@@ -124,7 +126,7 @@ impl GroupReport {
     }
 
     /// The name of the member that reads a partition, or how many do; `None` if none does.
-    pub fn readers_of(&self, partition: &ReportedPartition) -> Option<String> {
+    pub fn consumers_of(&self, partition: &ReportedPartition) -> Option<String> {
         match partition.readers[..] {
             [] => None,
             [place] => Some(self.assignments.get(place)?.name().to_owned()),
@@ -197,7 +199,7 @@ pub async fn overviews_by_admin_api(
     });
     let groups: Vec<_> = requested.buffered(GROUPS_AT_ONCE).try_collect().await?;
     let ends = log_ends(client, groups.iter().flatten().flat_map(|(_, offsets)| offsets.keys())).await?;
-    let overviews = groups.iter().flatten().map(|(group, offsets)| plain_details(group, offsets, &ends).overview);
+    let overviews = groups.iter().flatten().map(|(group, offsets)| fallback_details(group, offsets, &ends).overview);
     Ok(overviews.filter(|overview| topic.is_none() || overview.topic_count > 0).collect())
 }
 
@@ -210,20 +212,25 @@ pub async fn log_ends(
     let mut topics: Vec<_> = times.keys().map(|name| name.topic.as_str()).collect();
     topics.dedup();
     let topics = client.describe_topics(Some(&topics), false).await?;
-    let leader = |name: &PartitionName| topic_named(&topics, &name.topic)?.partition(name.partition)?.leader;
+    let leader = |name: &PartitionName| find_topic_by_name(&topics, &name.topic)?.partition(name.partition)?.leader;
     times.retain(|name, _| leader(name).is_some());
-    client.offsets_at(&times, Visible::Everything).await.into_iter().map(|(name, end)| Ok((name, end?))).collect()
+    client
+        .offsets_at(&times, IsolationLevel::Everything)
+        .await
+        .into_iter()
+        .map(|(name, end)| Ok((name, end?)))
+        .collect()
 }
 
-fn plain_details(
+fn fallback_details(
     group: &GroupMembership,
-    offsets: &KeptOffsets,
+    offsets: &RetainedOffsets,
     ends: &BTreeMap<PartitionName, Offset>,
 ) -> GroupDetails {
     let partitions = offsets.iter().map(|(name, kept)| {
         let committed = kept.offset;
         let end = ends.get(name).copied();
-        let lag = plain_lag(kept.share_lag.or(end.map(|end| end.saturating_sub(committed).max(0))));
+        let lag = fallback_lag(kept.share_lag.or(end.map(|end| end.saturating_sub(committed).max(0))));
         GroupPartitionLag { topic: name.topic.clone(), partition: name.partition, committed, end, lag }
     });
     let partitions: Vec<_> = partitions.collect();
@@ -238,14 +245,14 @@ fn plain_details(
         members: group.members.len(),
         topic_count: topics.len(),
         topics: topics.into_iter().take(TOPICS_NAMED).cloned().collect(),
-        lag: plain_lag(sum.filter(|_| !partitions.is_empty())),
+        lag: fallback_lag(sum.filter(|_| !partitions.is_empty())),
         recent_rebalances: 0,
         last_rebalance_ms: None,
     };
     GroupDetails { overview, partitions, partitions_left_out: 0, rebalances: Vec::new(), counted_since_ms: 0 }
 }
 
-fn plain_lag(offsets: Option<i64>) -> GroupLag {
+fn fallback_lag(offsets: Option<i64>) -> GroupLag {
     let trend = if offsets == Some(0) { LagTrend::CaughtUp } else { LagTrend::Unknown };
     GroupLag { offsets, trend, ..GroupLag::default() }
 }
@@ -276,14 +283,14 @@ fn reported(member: MemberDescription) -> ReportedMember {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use ottla_client::{GroupFamily, GroupListing};
+    use ottla_client::{GroupListing, ListedGroupType};
 
     /// A group with one member, which reads partitions 1 and 2. Each of `offsets` is a committed offset and an end.
     pub(in crate::groups) fn report(offsets: &[(Offset, Option<Offset>)]) -> GroupReport {
         let name = |index| PartitionName::new("t", index);
         let id = "g".into();
         let protocol_type = "consumer".into();
-        let family = GroupFamily::Classic;
+        let family = ListedGroupType::Classic;
         let group = GroupMembership {
             listing: GroupListing { id, coordinator: BrokerId(1), protocol_type, family },
             is_classic: true,
@@ -292,10 +299,10 @@ pub(super) mod tests {
             epochs: None,
             members: vec![MemberDescription { assignment: vec![name(1), name(2)], ..MemberDescription::default() }],
         };
-        let kept = |offset| KeptOffset { offset, leader_epoch: None, share_lag: None };
+        let kept = |offset| GroupPartitionOffset { offset, leader_epoch: None, share_lag: None };
         let ends = (0..).zip(offsets).filter_map(|(index, (_, end))| Some((name(index), (*end)?))).collect();
         let offsets = (0..).zip(offsets).map(|(index, (offset, _))| (name(index), kept(*offset))).collect();
-        let details = plain_details(&group, &offsets, &ends);
+        let details = fallback_details(&group, &offsets, &ends);
         GroupReport::joined(group, details)
     }
 

@@ -8,13 +8,13 @@ use std::ops::Range;
 
 use serde::Serialize;
 
-use super::choice::{TopicChoice, topic_named};
+use super::choice::{TopicSelector, find_topic_by_name};
 use super::failure::GroupChangeError;
 use super::idle::IdleGroup;
 use crate::records::LogPosition;
 use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
 use ottla_base::phrases::counted;
-use ottla_client::{GroupFamily, KafkaClient, PartitionName, Visible};
+use ottla_client::{IsolationLevel, KafkaClient, ListedGroupType, PartitionName};
 
 /// The special ListOffsets timestamps for the log start offset and for the high watermark.
 const LOG_START: WallMillis = -2;
@@ -46,14 +46,14 @@ pub struct ResetPlan {
     pub group: String,
     /// `None` if the reset creates the group.
     #[serde(rename = "type")]
-    pub family: Option<GroupFamily>,
+    pub family: Option<ListedGroupType>,
     /// Sorted by topic and partition.
     pub partitions: Vec<PlannedReset>,
 }
 
 /// The change of one offset.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct OffsetMove {
+pub struct GroupOffsetChange {
     pub topic: String,
     pub partition: PartitionIndex,
     pub from: Option<Offset>,
@@ -64,7 +64,7 @@ pub struct OffsetMove {
 #[derive(Debug, Serialize)]
 pub struct PlannedReset {
     #[serde(flatten)]
-    pub change: OffsetMove,
+    pub change: GroupOffsetChange,
     pub start: Offset,
     pub end: Offset,
     /// True if the requested offset or time is outside the partition, so `to` is its nearest end.
@@ -76,16 +76,16 @@ pub struct PlannedReset {
 pub async fn plan_reset(
     client: &KafkaClient,
     group: &str,
-    chosen: &[TopicChoice],
+    chosen: &[TopicSelector],
     target: &ResetTarget,
 ) -> Result<ResetPlan, GroupChangeError> {
     let idle = IdleGroup::find(client, group).await?;
     let given = match target {
-        ResetTarget::Group(other) => Some(offsets_of_other(client, other).await?),
+        ResetTarget::Group(other) => Some(other_group_offsets(client, other).await?),
         ResetTarget::Each(offsets) => Some(offsets.clone()),
         _ => None,
     };
-    let mut names = led_partitions(client, chosen, given.as_ref().unwrap_or(&idle.offsets)).await?;
+    let mut names = partitions_with_leader(client, chosen, given.as_ref().unwrap_or(&idle.offsets)).await?;
     names.retain(|name| given.as_ref().is_none_or(|given| given.contains_key(name)));
     if names.is_empty() {
         return Err(match target {
@@ -109,14 +109,18 @@ pub async fn plan_reset(
 }
 
 /// Applies exactly these offset changes.
-pub async fn apply_reset(client: &KafkaClient, group: &str, changes: &[OffsetMove]) -> Result<(), GroupChangeError> {
+pub async fn apply_reset(
+    client: &KafkaClient,
+    group: &str,
+    changes: &[GroupOffsetChange],
+) -> Result<(), GroupChangeError> {
     let idle = IdleGroup::find(client, group).await?;
     if let Some(moved) = changes.iter().find(|change| idle.offsets.get(&change.name()).copied() != change.from) {
         return Err(GroupChangeError::Moved(moved.name()));
     }
     let offsets = changes.iter().map(|change| (change.name(), change.to)).collect();
     GroupChangeError::check(match idle.family {
-        Some(GroupFamily::Share) => client.alter_share_offsets(group, &offsets).await?,
+        Some(ListedGroupType::Share) => client.alter_share_offsets(group, &offsets).await?,
         _ => client.alter_offsets(group, &offsets).await?,
     })
 }
@@ -135,7 +139,7 @@ impl ResetTarget {
 
 impl ResetPlan {
     /// The changes to pass to [`apply_reset`].
-    pub fn changes(&self) -> Vec<OffsetMove> {
+    pub fn changes(&self) -> Vec<GroupOffsetChange> {
         self.partitions.iter().map(|planned| planned.change.clone()).collect()
     }
 
@@ -157,7 +161,7 @@ impl ResetPlan {
     }
 }
 
-impl OffsetMove {
+impl GroupOffsetChange {
     pub fn name(&self) -> PartitionName {
         PartitionName::new(&self.topic, self.partition)
     }
@@ -207,19 +211,19 @@ fn planned(
         ResetTarget::Group(_) | ResetTarget::Each(_) => found.unwrap_or(end),
     };
     let to = if *target == ResetTarget::Current { wanted } else { wanted.min(end).max(start) };
-    let change = OffsetMove { topic: name.topic.clone(), partition: name.partition, from, to };
+    let change = GroupOffsetChange { topic: name.topic.clone(), partition: name.partition, from, to };
     Ok(PlannedReset { change, start, end, is_clamped: to != wanted })
 }
 
-async fn offsets_of_other(client: &KafkaClient, group: &str) -> Result<OffsetsByName, GroupChangeError> {
+async fn other_group_offsets(client: &KafkaClient, group: &str) -> Result<OffsetsByName, GroupChangeError> {
     let Some(found) = client.describe_any_group(group).await? else { return Ok(BTreeMap::new()) };
     Ok(client.offsets_of_group(&found.listing).await?.into_iter().map(|(name, kept)| (name, kept.offset)).collect())
 }
 
 /// The `chosen` partitions, or else those of `all`. Fails unless each exists and has a leader.
-async fn led_partitions(
+async fn partitions_with_leader(
     client: &KafkaClient,
-    chosen: &[TopicChoice],
+    chosen: &[TopicSelector],
     all: &OffsetsByName,
 ) -> Result<BTreeSet<PartitionName>, GroupChangeError> {
     let mut names: BTreeSet<_> = all.keys().filter(|_| chosen.is_empty()).cloned().collect();
@@ -227,10 +231,11 @@ async fn led_partitions(
     let topics = Vec::from_iter(topics.collect::<BTreeSet<_>>());
     let topics = client.describe_topics(Some(&topics), false).await?;
     for choice in chosen {
-        let known = topic_named(&topics, &choice.topic).and_then(|_| choice.among(&topics));
+        let known = find_topic_by_name(&topics, &choice.topic).and_then(|_| choice.among(&topics));
         names.extend(known.ok_or_else(|| GroupChangeError::NoSuchTopic(choice.topic.clone()))?);
     }
-    let leader = |name: &PartitionName| Some(topic_named(&topics, &name.topic)?.partition(name.partition)?.leader);
+    let leader =
+        |name: &PartitionName| Some(find_topic_by_name(&topics, &name.topic)?.partition(name.partition)?.leader);
     let led_by = |wanted| Vec::from_iter(names.iter().filter(|name| leader(name) == wanted).cloned());
     match (led_by(None), led_by(Some(None))) {
         (unknown, _) if !unknown.is_empty() => Err(GroupChangeError::NoSuchPartitions(unknown)),
@@ -245,7 +250,12 @@ async fn listed(
     at_ms: WallMillis,
 ) -> Result<OffsetsByName, GroupChangeError> {
     let times = names.iter().map(|name| (name.clone(), at_ms)).collect();
-    client.offsets_at(&times, Visible::Everything).await.into_iter().map(|(name, found)| Ok((name, found?))).collect()
+    client
+        .offsets_at(&times, IsolationLevel::Everything)
+        .await
+        .into_iter()
+        .map(|(name, found)| Ok((name, found?)))
+        .collect()
 }
 
 #[cfg(test)]

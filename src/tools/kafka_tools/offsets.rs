@@ -5,8 +5,8 @@ use std::ops::RangeInclusive;
 
 use regex::Regex;
 
-use super::topics::whole_name;
-use ottla_client::{KafkaClient, PartitionName, Visible};
+use super::topics::whole_name_regex;
+use ottla_client::{IsolationLevel, KafkaClient, PartitionName};
 
 const EVERY_PARTITION: RangeInclusive<i32> = 0..=i32::MAX;
 
@@ -27,7 +27,7 @@ pub struct OffsetListing {
 impl PartitionRule {
     /// The rules of `--topic` and `--partitions`. An empty list selects every partition.
     pub fn of_topic(pattern: &str, partitions: &str) -> Result<Vec<PartitionRule>, String> {
-        let topics = whole_name(pattern)?;
+        let topics = whole_name_regex(pattern)?;
         if partitions.is_empty() {
             return Ok(vec![PartitionRule { topics, partitions: EVERY_PARTITION }]);
         }
@@ -46,7 +46,7 @@ impl PartitionRule {
     pub fn parse(rule: &str) -> Result<PartitionRule, String> {
         let (pattern, range) = rule.split_once(':').unwrap_or((rule, ""));
         let partitions = partition_range(range).ok_or_else(|| format!("Invalid rule specification: {rule}"))?;
-        Ok(PartitionRule { topics: whole_name(if pattern.is_empty() { ".*" } else { pattern })?, partitions })
+        Ok(PartitionRule { topics: whole_name_regex(if pattern.is_empty() { ".*" } else { pattern })?, partitions })
     }
 }
 
@@ -72,7 +72,7 @@ pub async fn list_offsets(
     // Kafka's tool sorts by the text of the name, so partition 10 comes before partition 2.
     let mut lines = BTreeMap::new();
     let mut errors = Vec::new();
-    for (name, offset) in client.offsets_at(&times, Visible::Everything).await {
+    for (name, offset) in client.offsets_at(&times, IsolationLevel::Everything).await {
         match offset {
             Ok(-1) => {}
             Ok(offset) => drop(lines.insert(name.to_string(), format!("{}:{}:{offset}", name.topic, name.partition))),

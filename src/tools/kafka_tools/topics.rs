@@ -28,7 +28,7 @@ pub struct DescribeFilter {
 impl Entry {
     /// The names of the topics that match a pattern, sorted.
     pub async fn topics(&self, pattern: Option<&str>, without_internal: bool) -> Result<Vec<String>, String> {
-        let pattern = pattern.map(whole_name).transpose()?;
+        let pattern = pattern.map(whole_name_regex).transpose()?;
         let all = self.client.metadata(None).await?.topics.into_iter();
         let listed = all.filter(|topic| !(without_internal && topic.is_internal));
         let names = listed.filter_map(|topic| topic.name.map(|name| name.to_string()));
@@ -90,7 +90,7 @@ impl Entry {
 }
 
 /// A pattern for whole names; commas separate alternatives (`IncludeList`).
-pub(super) fn whole_name(pattern: &str) -> Result<Regex, String> {
+pub(super) fn whole_name_regex(pattern: &str) -> Result<Regex, String> {
     let alternatives = pattern.trim().replace(',', "|").replace(' ', "");
     let alternatives = alternatives.trim_matches(['"', '\'']);
     Regex::new(&format!("^(?:{alternatives})$")).map_err(|_| format!("{alternatives} is an invalid regex."))
@@ -122,12 +122,12 @@ impl DescribedTopic<'_> {
             );
         }
         if !filter.overridden {
-            let picked = self.topic.partitions.iter().filter(|partition| !some || self.is_picked(partition, filter));
+            let picked = self.topic.partitions.iter().filter(|partition| !some || self.is_selected(partition, filter));
             picked.for_each(|partition| self.print_partition(partition, said));
         }
     }
 
-    fn is_picked(&self, partition: &DescribeTopicPartitionsResponsePartition, filter: DescribeFilter) -> bool {
+    fn is_selected(&self, partition: &DescribeTopicPartitionsResponsePartition, filter: DescribeFilter) -> bool {
         let setting = self.settings.iter().find(|setting| setting.name == "min.insync.replicas");
         let least = setting.and_then(|setting| setting.value.as_ref()?.parse().ok()).unwrap_or(1);
         let in_sync = partition.isr_nodes.len();

@@ -10,10 +10,10 @@ use futures_util::future::join_all;
 use regex::Regex;
 
 use ottla_base::ids::{BrokerId, Offset};
-use ottla_client::migration::{INTERNAL_PATTERN, NameChoice, denied_topics, is_connect_state};
+use ottla_client::migration::{INTERNAL_PATTERN, NameSelector, denied_topics, is_connect_state};
 use ottla_client::{
-    ClientError, ClusterDescription, ConfigDescription, ConfigResource, EARLIEST, KafkaClient, LATEST, PartitionName,
-    Refusal, TopicDescription, Visible,
+    ClientError, ClusterDescription, ConfigDescription, ConfigResource, EARLIEST, IsolationLevel, KafkaClient, LATEST,
+    PartitionName, Refusal, TopicDescription,
 };
 
 pub(super) const SAME_CLUSTER: &str =
@@ -28,12 +28,12 @@ pub struct WholeNamePattern {
 
 /// The topics that a command applies to.
 #[derive(Clone, Default, Debug)]
-pub struct MovedTopics {
+pub struct MigrationTopicFilter {
     /// If empty, all topics are included.
     pub include: Vec<WholeNamePattern>,
     pub exclude: Vec<WholeNamePattern>,
     /// What the mirror's settings select.
-    pub mirrored: NameChoice,
+    pub mirrored: NameSelector,
 }
 
 /// The selected topics that exist in one cluster.
@@ -50,7 +50,7 @@ pub(super) struct TopicInventory {
 }
 
 /// For each partition the offsets from its log start to its high watermark, or why they are not known.
-pub(crate) type LogExtents = BTreeMap<PartitionName, Result<Range<Offset>, String>>;
+pub(crate) type LogOffsetRanges = BTreeMap<PartitionName, Result<Range<Offset>, String>>;
 
 impl WholeNamePattern {
     pub(crate) fn matches(&self, name: &str) -> bool {
@@ -73,7 +73,7 @@ impl fmt::Display for WholeNamePattern {
     }
 }
 
-impl MovedTopics {
+impl MigrationTopicFilter {
     pub(super) fn has(&self, topic: &str) -> bool {
         let applies = |pattern: &&WholeNamePattern| pattern.text != INTERNAL_PATTERN || !is_connect_state(topic);
         is_included(&self.include, topic)
@@ -83,7 +83,10 @@ impl MovedTopics {
 }
 
 impl TopicInventory {
-    pub(super) async fn read(client: &KafkaClient, choice: &MovedTopics) -> Result<TopicInventory, ClientError> {
+    pub(super) async fn read(
+        client: &KafkaClient,
+        choice: &MigrationTopicFilter,
+    ) -> Result<TopicInventory, ClientError> {
         let cluster = client.describe_cluster().await?;
         let ids = || cluster.brokers.iter().map(|broker| broker.id);
         let sizes = join_all(ids().map(|id| client.replica_sizes(id))).await;
@@ -123,7 +126,7 @@ impl TopicInventory {
     }
 
     /// Rejects a selection with a pattern that matches nothing, which is most likely a typo.
-    pub(super) fn check_choice(&self, choice: &MovedTopics) -> Result<(), String> {
+    pub(super) fn check_selection(&self, choice: &MigrationTopicFilter) -> Result<(), String> {
         let names = || self.topics.iter().map(|topic| &topic.name).chain(&self.hidden);
         match choice.include.iter().find(|pattern| !names().any(|name| pattern.matches(name))) {
             None => Ok(()),
@@ -135,9 +138,9 @@ impl TopicInventory {
     }
 
     /// The offset ranges of all partitions in the inventory. Does not wait for a partition that has no leader.
-    pub(super) async fn extents(&self, client: &KafkaClient) -> LogExtents {
+    pub(super) async fn extents(&self, client: &KafkaClient) -> LogOffsetRanges {
         let mut led = Vec::new();
-        let mut offline = LogExtents::new();
+        let mut offline = LogOffsetRanges::new();
         for topic in &self.topics {
             for partition in &topic.partitions {
                 let name = PartitionName::new(&topic.name, partition.index);
@@ -158,10 +161,10 @@ pub(super) fn is_included(patterns: &[WholeNamePattern], name: &str) -> bool {
 }
 
 /// The offset ranges of the given partitions.
-pub(crate) async fn extents(client: &KafkaClient, names: &[PartitionName]) -> LogExtents {
-    let starts = offsets_at(client, names, EARLIEST, Visible::Everything).await;
+pub(crate) async fn extents(client: &KafkaClient, names: &[PartitionName]) -> LogOffsetRanges {
+    let starts = offsets_at(client, names, EARLIEST, IsolationLevel::Everything).await;
     let answered: Vec<_> = starts.iter().filter(|(_, start)| start.is_ok()).map(|(name, _)| name.clone()).collect();
-    let mut ends = offsets_at(client, &answered, LATEST, Visible::Everything).await;
+    let mut ends = offsets_at(client, &answered, LATEST, IsolationLevel::Everything).await;
     let extent = |(name, start): (PartitionName, Result<Offset, ClientError>)| {
         let end = ends.remove(&name);
         let extent = start.and_then(|start| Ok(start..end.unwrap_or(Ok(start))?));
@@ -175,7 +178,7 @@ pub(super) async fn offsets_at(
     client: &KafkaClient,
     names: &[PartitionName],
     at_ms: i64,
-    visible: Visible,
+    visible: IsolationLevel,
 ) -> BTreeMap<PartitionName, Result<Offset, ClientError>> {
     client.offsets_at(&names.iter().map(|name| (name.clone(), at_ms)).collect(), visible).await
 }
@@ -187,10 +190,13 @@ mod tests {
     #[test]
     fn a_pattern_matches_whole_names_and_exclusion_wins() {
         let patterns = |texts: &[&str]| texts.iter().map(|text| text.parse().unwrap()).collect();
-        let choice =
-            MovedTopics { include: patterns(&["a|b", "_.*"]), exclude: patterns(&["__.*"]), ..Default::default() };
+        let choice = MigrationTopicFilter {
+            include: patterns(&["a|b", "_.*"]),
+            exclude: patterns(&["__.*"]),
+            ..Default::default()
+        };
         assert_eq!(["a", "ab", "_schemas", "__x"].map(|name| choice.has(name)), [true, false, true, false]);
-        assert!(MovedTopics::default().has("a"));
+        assert!(MigrationTopicFilter::default().has("a"));
         assert!("a)(b".parse::<WholeNamePattern>().is_err());
     }
 }

@@ -11,4 +11,4 @@ pub mod compare;
 mod inventory;
 
 pub(crate) use inventory::extents;
-pub use inventory::{MovedTopics, WholeNamePattern};
+pub use inventory::{MigrationTopicFilter, WholeNamePattern};

@@ -5,14 +5,14 @@ use regex::Regex;
 use ottla_admin::mirrors::TopicPatterns;
 
 /// Topic patterns that have been validated as regular expressions.
-pub struct MirrorTopicChoice {
+pub struct MirrorTopicFilter {
     pub patterns: TopicPatterns,
     include: Vec<Regex>,
     exclude: Vec<Regex>,
 }
 
-impl MirrorTopicChoice {
-    pub fn new(patterns: TopicPatterns) -> Result<MirrorTopicChoice, String> {
+impl MirrorTopicFilter {
+    pub fn new(patterns: TopicPatterns) -> Result<MirrorTopicFilter, String> {
         let compile = |flag: &str, patterns: &[String]| -> Result<Vec<Regex>, String> {
             let whole = |pattern: &String| {
                 // Validate the pattern on its own first, since a pattern such as `a)|(b` would break out of the
@@ -26,7 +26,7 @@ impl MirrorTopicChoice {
         };
         let include = compile("--topics", &patterns.include)?;
         let exclude = compile("--exclude", &patterns.exclude)?;
-        Ok(MirrorTopicChoice { patterns, include, exclude })
+        Ok(MirrorTopicFilter { patterns, include, exclude })
     }
 
     pub fn has(&self, topic: &str) -> bool {
@@ -35,7 +35,7 @@ impl MirrorTopicChoice {
     }
 
     /// True if a command applies to the whole mirror, including topics that it discovers later.
-    pub fn is_everything(&self) -> bool {
+    pub fn selects_all(&self) -> bool {
         let TopicPatterns { include, exclude } = &self.patterns;
         exclude.is_empty() && (include.is_empty() || include == &[".*"])
     }
@@ -63,7 +63,7 @@ mod tests {
 
     fn chosen(include: &[&str], exclude: &[&str]) -> Result<Vec<&'static str>, String> {
         let [include, exclude] = [include, exclude].map(|list| list.iter().map(|it| (*it).to_owned()).collect());
-        let choice = MirrorTopicChoice::new(TopicPatterns { include, exclude })?;
+        let choice = MirrorTopicFilter::new(TopicPatterns { include, exclude })?;
         let topics = Vec::from_iter(["orders", "orders-2", "pay"].into_iter().filter(|topic| choice.has(topic)));
         choice.check(topics.iter().copied(), "m").map(|()| topics)
     }

@@ -1,6 +1,6 @@
 //! Mirror commands, and the status queries that precede them. Errors are sentences without a final period.
 
-use super::choice::MirrorTopicChoice;
+use super::choice::MirrorTopicFilter;
 use ottla_admin::mirrors::{MirrorAction, MirrorCommand, MirrorDetails, TopicPatterns};
 use ottla_base::error::ErrorCode;
 use ottla_client::diagnostics::ClusterMirrors;
@@ -8,11 +8,11 @@ use ottla_client::{ClientError, Destination, KafkaClient};
 
 /// Fetches the status of all mirrors.
 pub async fn look(client: &KafkaClient) -> Result<ClusterMirrors, String> {
-    client.retry(|| client.mirrors()).await.map_err(explained)
+    client.retry(|| client.mirrors()).await.map_err(explain_error)
 }
 
 /// Finds one mirror by name, keeping only the selected topics.
-pub fn find(all: Vec<MirrorDetails>, name: &str, choice: &MirrorTopicChoice) -> Result<MirrorDetails, String> {
+pub fn find(all: Vec<MirrorDetails>, name: &str, choice: &MirrorTopicFilter) -> Result<MirrorDetails, String> {
     let unknown = || format!("Mirror {name:?} does not exist; use --list to show all mirrors");
     let mut mirror = all.into_iter().find(|mirror| mirror.name == name).ok_or_else(unknown)?;
     mirror.topics.retain(|topic| choice.has(&topic.name));
@@ -22,7 +22,7 @@ pub fn find(all: Vec<MirrorDetails>, name: &str, choice: &MirrorTopicChoice) -> 
 
 /// Sends a command, and returns the affected topics.
 pub async fn give(client: &KafkaClient, mirror: &str, action: MirrorAction) -> Result<Vec<String>, String> {
-    client.ask(Destination::Any, &MirrorCommand { mirror: mirror.to_owned(), action }).await.map_err(explained)
+    client.ask(Destination::Any, &MirrorCommand { mirror: mirror.to_owned(), action }).await.map_err(explain_error)
 }
 
 /// Recovers only the topics with a failure in `mirror`, which the user has been shown.
@@ -40,12 +40,12 @@ pub async fn recover(client: &KafkaClient, mirror: &MirrorDetails) -> Result<Vec
 pub async fn delete(client: &KafkaClient, mirror: &str) -> Result<(), String> {
     match client.ask(Destination::Any, &MirrorCommand { mirror: mirror.to_owned(), action: MirrorAction::Delete }).await
     {
-        Err(error) if error.code() != ErrorCode::ResourceNotFound => Err(explained(error)),
+        Err(error) if error.code() != ErrorCode::ResourceNotFound => Err(explain_error(error)),
         _ => Ok(()),
     }
 }
 
-pub(super) fn explained(error: ClientError) -> String {
+pub(super) fn explain_error(error: ClientError) -> String {
     match error {
         _ if error.lacks_facts() => "This cluster does not support mirrors: a broker or the controller is not Ottla, \
                                      or runs an earlier version. Check that --bootstrap-server points to the target \

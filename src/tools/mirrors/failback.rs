@@ -7,12 +7,12 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::following::MirrorWatch;
+use super::following::MirrorStatusPoller;
 use super::words;
-use crate::records::{ShownRecord, write_json_line};
+use crate::records::{StoredRecordRef, write_json_line};
 use ottla_admin::mirrors::{FailbackPhase, MirrorDetails, MirroredTopicStatus};
 use ottla_base::ids::{Offset, ProducerId};
-use ottla_client::{KafkaClient, PartitionName, Visible};
+use ottla_client::{IsolationLevel, KafkaClient, PartitionName};
 use ottla_records::{BatchHeader, EndMarker, batches, records};
 
 /// For each partition, the first offset of the transactions that the source aborted when it took over, and the offsets
@@ -26,7 +26,7 @@ pub async fn await_diverged(
     (mirror, topics): (&str, &BTreeSet<String>),
     waits_for: &mut String,
 ) -> Result<DivergedOffsets, String> {
-    let mut watch = MirrorWatch::new(client, mirror);
+    let mut watch = MirrorStatusPoller::new(client, mirror);
     loop {
         let facts = watch.next(drop).await?;
         let unsaved = |it: &&MirroredTopicStatus| it.failback.is_some_and(|phase| phase <= FailbackPhase::Saving);
@@ -57,7 +57,7 @@ pub async fn await_truncated(
     (mirror, topics): (&str, &BTreeSet<String>),
     waits_for: &mut String,
 ) -> Result<(), String> {
-    let mut watch = MirrorWatch::new(client, mirror);
+    let mut watch = MirrorStatusPoller::new(client, mirror);
     loop {
         let facts = watch.next(drop).await?;
         let running =
@@ -115,7 +115,7 @@ pub async fn save_diverged(
             for record in
                 records(batch).map_err(|why| why.to_string())?.iter().filter(|it| it.offset(header) >= offsets.start)
             {
-                write_json_line(&mut lines, &ShownRecord::new(&name.topic, name.partition, header, record));
+                write_json_line(&mut lines, &StoredRecordRef::new(&name.topic, name.partition, header, record));
                 count += 1;
             }
             out.write_all(&lines).map_err(|why| format!("cannot write: {why}"))
@@ -134,7 +134,7 @@ async fn visit_batches(
     let mut next = offsets.start;
     while next < offsets.end {
         let from = next;
-        let fetched = client.fetch(&name.topic, name.partition, next, Visible::Everything).await?;
+        let fetched = client.fetch(&name.topic, name.partition, next, IsolationLevel::Everything).await?;
         for (header, batch) in batches(fetched.unwrap_or_default().records).map_while(Result::ok) {
             visit(&header, &batch).map_err(|why| format!("{name} at offset {}: {why}", header.base_offset))?;
             next = next.max(header.next_offset());

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::commands::explained;
+use super::commands::explain_error;
 use super::words;
 use ottla_admin::mirrors::{MirrorDetails, MirrorNotice, MirrorState};
 use ottla_base::ids::Offset;
@@ -28,24 +28,24 @@ const AGE_RESOLUTION: Duration = Duration::from_millis(1);
 const COMMAND_DELAY: Duration = Duration::from_secs(10);
 
 /// A cutover that has been requested.
-pub struct MirrorStop<'a> {
+pub struct MirrorCutover<'a> {
     pub mirror: &'a str,
     pub topics: BTreeSet<String>,
     /// The topics that an earlier cutover already completed. This cutover must not report on them.
     pub earlier: BTreeSet<String>,
     /// True if the cutover also covers topics that the mirror discovers in the meantime.
-    pub is_of_everything: bool,
+    pub covers_all_topics: bool,
 }
 
 /// Polls the status of one mirror, and never returns a report older than the previous one.
-pub(super) struct MirrorWatch<'a> {
+pub(super) struct MirrorStatusPoller<'a> {
     client: KafkaClient,
     mirror: &'a str,
     metadata_offset: Offset,
     pause: Duration,
 }
 
-impl MirrorStop<'_> {
+impl MirrorCutover<'_> {
     /// Waits until all topics of the cutover are stopped, and returns the mirror with those topics. Until then, `show`
     /// receives the progress and what the cutover is waiting for.
     pub async fn follow(
@@ -54,11 +54,11 @@ impl MirrorStop<'_> {
         mut show: impl FnMut(&str, Option<String>),
     ) -> Result<MirrorDetails, String> {
         let env = client.env();
-        let mut watch = MirrorWatch::new(client, self.mirror);
+        let mut watch = MirrorStatusPoller::new(client, self.mirror);
         let mut known_from = env.now() + COMMAND_DELAY;
         loop {
             let mut mirror = watch.next(|why| show("waiting for the brokers", Some(why))).await?;
-            let is_found = |name: &str| self.is_of_everything && !self.earlier.contains(name);
+            let is_found = |name: &str| self.covers_all_topics && !self.earlier.contains(name);
             mirror.topics.retain(|topic| self.topics.contains(&topic.name) || is_found(&topic.name));
             let having = |states: &[MirrorState]| mirror.topics.iter().find(|topic| states.contains(&topic.state));
             match (having(&[MirrorState::Mirroring, MirrorState::Paused]), having(&[MirrorState::Stopping])) {
@@ -70,7 +70,7 @@ impl MirrorStop<'_> {
                     ));
                 }
                 (None, Some(_)) => known_from = env.now(),
-                (None, None) if !self.is_of_everything || mirror.started.is_empty() => return Ok(mirror),
+                (None, None) if !self.covers_all_topics || mirror.started.is_empty() => return Ok(mirror),
                 _ => {}
             }
             let waits_for = mirror.sync.as_ref().and_then(|sync| sync.stop_waits_for.as_ref());
@@ -88,7 +88,7 @@ pub async fn await_start(
     timeout: Duration,
 ) -> Result<(MirrorDetails, Vec<String>), String> {
     let env = client.env();
-    let mut watch = MirrorWatch::new(client, mirror);
+    let mut watch = MirrorStatusPoller::new(client, mirror);
     let mut last = MirrorDetails::default();
     let commanded = env.now();
     let mut round_seen = None;
@@ -131,11 +131,11 @@ fn missing<'a>(
     missing.map(|topic| (topic.as_str(), errors(mirror).find(|notice| notice.topic.as_ref() == Some(topic))))
 }
 
-impl<'a> MirrorWatch<'a> {
-    pub(super) fn new(client: &KafkaClient, mirror: &'a str) -> MirrorWatch<'a> {
+impl<'a> MirrorStatusPoller<'a> {
+    pub(super) fn new(client: &KafkaClient, mirror: &'a str) -> MirrorStatusPoller<'a> {
         let client = client.with_request_timeout(REQUEST_TIMEOUT);
         let client = client.with_retries(RetryPolicy { timeout: REQUEST_TIMEOUT, ..RetryPolicy::DEFAULT });
-        MirrorWatch { client, mirror, metadata_offset: 0, pause: Duration::ZERO }
+        MirrorStatusPoller { client, mirror, metadata_offset: 0, pause: Duration::ZERO }
     }
 
     /// Polls until the brokers respond. `retried` receives the errors until then.
@@ -158,7 +158,7 @@ impl<'a> MirrorWatch<'a> {
                         .ok_or_else(|| format!("Mirror {} was deleted while this command was running", self.mirror));
                 }
                 Err(error) if is_retriable(error.code()) => retried(error.into()),
-                Err(error) => return Err(explained(error)),
+                Err(error) => return Err(explain_error(error)),
             }
         }
     }

@@ -9,7 +9,7 @@ mod failback;
 mod following;
 pub mod words;
 
-pub use choice::MirrorTopicChoice;
+pub use choice::MirrorTopicFilter;
 pub use commands::{delete, find, give, look, recover};
 pub use failback::{DivergedOffsets, await_diverged, await_truncated, save_diverged};
-pub use following::{MirrorStop, await_start};
+pub use following::{MirrorCutover, await_start};

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use ottla_admin::mirror_findings::offsets_text;
 use ottla_admin::mirrors::{MirrorDetails, MirrorNotice, MirrorProgress, MirrorState, TopicPatterns};
-use ottla_base::phrases::{counted, grouped, time_span};
-use ottla_client::diagnostics::MirrorFigures;
+use ottla_base::phrases::{counted, format_duration, grouped};
+use ottla_client::diagnostics::MirrorProgressStats;
 
 const UNKNOWN: &str = "unknown";
 
@@ -13,7 +13,7 @@ const UNKNOWN: &str = "unknown";
 /// FAILED.
 pub fn states(mirror: &MirrorDetails) -> String {
     let mut counts = BTreeMap::<MirrorState, usize>::new();
-    for figures in mirror.topics.iter().filter_map(|topic| MirrorFigures::of_topics([topic])) {
+    for figures in mirror.topics.iter().filter_map(|topic| MirrorProgressStats::of_topics([topic])) {
         *counts.entry(figures.state).or_default() += 1;
     }
     let parts = counts.into_iter().map(|(state, count)| format!("{} {}", counted(count, "topic"), state.word()));
@@ -22,18 +22,18 @@ pub fn states(mirror: &MirrorDetails) -> String {
 
 /// Table cells for the source's end offset, the local end offset, the lag and the time behind. A dash replaces a value
 /// that no longer applies after the cutover.
-pub fn cells(figures: &MirrorFigures) -> [String; 4] {
+pub fn cells(figures: &MirrorProgressStats) -> [String; 4] {
     let known = |number: Option<i64>| number.map_or_else(|| UNKNOWN.to_owned(), grouped);
     if figures.state == MirrorState::Stopped {
         return [figures.source_end.map_or("-".into(), grouped), known(figures.end), "-".into(), "-".into()];
     }
-    let behind = figures.behind_ms.map_or(UNKNOWN.into(), |ms| time_span((ms - ms % 1000) as i64));
+    let behind = figures.behind_ms.map_or(UNKNOWN.into(), |ms| format_duration((ms - ms % 1000) as i64));
     [known(figures.source_end), known(figures.end), known(figures.lag), behind]
 }
 
 /// A one-line summary of the topic states and the lag.
 pub fn progress(mirror: &MirrorDetails) -> String {
-    let lag = MirrorFigures::of_topics(&mirror.topics).and_then(|figures| figures.lag);
+    let lag = MirrorProgressStats::of_topics(&mirror.topics).and_then(|figures| figures.lag);
     format!("{}, lag {}", states(mirror), lag.map_or(UNKNOWN.into(), grouped))
 }
 
@@ -54,7 +54,7 @@ pub fn syncing(mirror: &MirrorDetails) -> String {
     match sync.answered_ms {
         None => "The source has not responded yet".into(),
         Some(ms) => {
-            let ago = time_span(ms as i64);
+            let ago = format_duration(ms as i64);
             let groups = counted(sync.groups, "group");
             format!("The source last responded {ago} ago. Offsets are synced for {groups}")
         }

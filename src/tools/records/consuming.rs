@@ -14,13 +14,13 @@ use tokio::sync::{Semaphore, oneshot};
 use super::latest::{KEYS_MAX, LatestPasses};
 use super::printer::{PrintEnd, RecordPrinter};
 use super::ranges::RangePlan;
-use super::record::ShownRecord;
+use super::record::StoredRecordRef;
 use super::stop::StopRequest;
 use ottla_base::env::Env;
 use ottla_base::phrases::counted;
 use ottla_client::{
-    ClientError, ConsumedRecord, ConsumerReading, FetchedRun, GroupConsumer, GroupConsumerSettings, KafkaClient,
-    ReaderChanges, ResetPolicy, TopicInterest, TopicReader, Visible,
+    ClientError, ConsumedRecord, ConsumerPoll, FetchedRun, GroupConsumer, GroupConsumerSettings, IsolationLevel,
+    KafkaClient, OffsetResetPolicy, TopicReader, TopicReaderEvent, TopicSubscription,
 };
 
 /// How long a write may continue after a stop was requested.
@@ -33,7 +33,7 @@ const JOIN_WAIT: Duration = Duration::from_secs(60);
 const GROUP_MEMORY_BYTES: usize = 256 << 20;
 
 /// One run of a consumer.
-pub struct Consumption {
+pub struct ConsumeSession {
     env: Env,
     /// `None` while the output thread is using the printer.
     printer: Option<RecordPrinter>,
@@ -54,9 +54,9 @@ pub enum ConsumeEnd {
     OutputClosed,
 }
 
-impl Consumption {
-    pub fn new(env: &Env, printer: RecordPrinter, timeout: Option<Duration>, stop: &StopRequest) -> Consumption {
-        Consumption { env: env.clone(), printer: Some(printer), printed: 0, timeout, stop: stop.clone() }
+impl ConsumeSession {
+    pub fn new(env: &Env, printer: RecordPrinter, timeout: Option<Duration>, stop: &StopRequest) -> ConsumeSession {
+        ConsumeSession { env: env.clone(), printer: Some(printer), printed: 0, timeout, stop: stop.clone() }
     }
 
     /// The number of records that have been written.
@@ -79,7 +79,7 @@ impl Consumption {
         plan: &RangePlan,
         warn: fn(&str),
     ) -> Result<ConsumeEnd, String> {
-        let Some(reader) = self.stop.unless_made(Box::pin(plan.reader(client))).await else {
+        let Some(reader) = self.stop.unless_requested(Box::pin(plan.reader(client))).await else {
             return Ok(ConsumeEnd::Stopped);
         };
         self.print_all(reader?, warn).await
@@ -87,7 +87,7 @@ impl Consumption {
 
     /// Prints the newest record of each key in the ranges, which must have an end. They are read twice, and more often
     /// if they have very many keys.
-    pub async fn of_latest(
+    pub async fn print_latest_per_key(
         &mut self,
         client: &KafkaClient,
         plan: &RangePlan,
@@ -96,16 +96,16 @@ impl Consumption {
         plan.warn_of_hidden(client, warn).await?;
         let mut ranges = plan.stored_ranges(client).await?;
         let mut passes = LatestPasses::new(KEYS_MAX);
-        while !passes.is_done() && !self.has_enough() {
+        while !passes.is_done() && !self.is_limit_reached() {
             let pass = Box::pin(passes.next(client, plan, &mut ranges, warn));
-            let (Some(positions), Some(printer)) = (self.stop.unless_made(pass).await, &mut self.printer) else {
+            let (Some(positions), Some(printer)) = (self.stop.unless_requested(pass).await, &mut self.printer) else {
                 return Ok(ConsumeEnd::Stopped);
             };
             printer.selection = Some((positions?, 0));
             let end = self.print_all(plan.reader_of(client, &ranges), warn).await?;
             let selection = self.printer.as_mut().and_then(|printer| printer.selection.take());
             match selection.map_or(0, |(positions, seen)| positions.len() - seen) {
-                _ if end != ConsumeEnd::Done || self.has_enough() => return Ok(end),
+                _ if end != ConsumeEnd::Done || self.is_limit_reached() => return Ok(end),
                 0 => {}
                 missing => {
                     let keys = counted(missing, "key");
@@ -121,17 +121,17 @@ impl Consumption {
 
     async fn print_all(&mut self, mut reader: TopicReader, warn: fn(&str)) -> Result<ConsumeEnd, String> {
         let mut idle_since = self.env.now();
-        while !self.has_enough() {
+        while !self.is_limit_reached() {
             let left =
                 self.timeout.map_or(Duration::MAX, |timeout| timeout.saturating_sub(self.env.now() - idle_since));
-            let Some(changes) = self.stop.unless_made(self.env.timeout(left, reader.news())).await else {
+            let Some(changes) = self.stop.unless_requested(self.env.timeout(left, reader.news())).await else {
                 return Ok(ConsumeEnd::Stopped);
             };
             match changes.transpose()? {
                 None => return reader.shortfall().map_or(Ok(ConsumeEnd::TimedOut), |why| Err(timed_out(&why))),
                 Some(None) => break,
-                Some(Some(ReaderChanges::Warning(sentence))) => warn(&sentence),
-                Some(Some(ReaderChanges::Records(runs))) => {
+                Some(Some(TopicReaderEvent::Warning(sentence))) => warn(&sentence),
+                Some(Some(TopicReaderEvent::Records(runs))) => {
                     if let Some(end) = self.print(move |printer| print_runs(printer, &runs)).await? {
                         return Ok(end);
                     }
@@ -143,7 +143,7 @@ impl Consumption {
     }
 
     /// The settings for a group member that commits the offsets of what it has printed.
-    pub fn member_settings(group: &str, reset: ResetPolicy, visible: Visible) -> GroupConsumerSettings {
+    pub fn member_settings(group: &str, reset: OffsetResetPolicy, visible: IsolationLevel) -> GroupConsumerSettings {
         let memory = Arc::new(Semaphore::new(GROUP_MEMORY_BYTES));
         GroupConsumerSettings { group: group.to_owned(), reset, commits_itself: true, visible, memory }
     }
@@ -154,7 +154,7 @@ impl Consumption {
         &mut self,
         [for_group, for_records]: [KafkaClient; 2],
         settings: GroupConsumerSettings,
-        topics: TopicInterest,
+        topics: TopicSubscription,
     ) -> Result<ConsumeEnd, String> {
         let group = settings.group.clone();
         let commits = settings.commits_itself;
@@ -175,9 +175,9 @@ impl Consumption {
     async fn read_group(&mut self, consumer: &mut GroupConsumer, group: &str) -> Result<ConsumeEnd, String> {
         let mut idle_since = self.env.now();
         let mut read_at = self.env.now();
-        while !self.has_enough() {
+        while !self.is_limit_reached() {
             let mut reading = consumer.read();
-            let Some(records) = self.stop.unless_made(take(&self.env, &mut reading)).await else {
+            let Some(records) = self.stop.unless_requested(take(&self.env, &mut reading)).await else {
                 return Ok(ConsumeEnd::Stopped);
             };
             let records = Arc::new(records?);
@@ -208,8 +208,8 @@ impl Consumption {
         Ok(ConsumeEnd::Done)
     }
 
-    fn has_enough(&self) -> bool {
-        self.printer.as_ref().is_none_or(RecordPrinter::has_enough)
+    fn is_limit_reached(&self) -> bool {
+        self.printer.as_ref().is_none_or(RecordPrinter::is_limit_reached)
     }
 
     /// Runs `work` on a detached thread, because a write may block forever. Returns `None` if the run continues.
@@ -226,7 +226,7 @@ impl Consumption {
         });
         started.map_err(|error| format!("cannot write the output: {error}"))?;
         let mut receiver = pin!(receiver);
-        let returned = match self.stop.unless_made(&mut receiver).await {
+        let returned = match self.stop.unless_requested(&mut receiver).await {
             Some(returned) => Some(returned),
             None => self.env.timeout(WRITE_GRACE, &mut receiver).await,
         };
@@ -246,13 +246,13 @@ fn print_runs(printer: &mut RecordPrinter, runs: &[FetchedRun]) -> ControlFlow<P
     runs.iter().try_for_each(|run| {
         let topic = run.source.topic.as_str();
         let partition = run.source.partition;
-        let end = run.visit(|batch, record| printer.print(&ShownRecord::new(topic, partition, batch, record)));
+        let end = run.visit(|batch, record| printer.print(&StoredRecordRef::new(topic, partition, batch, record)));
         end.unwrap_or_else(|why| Some(PrintEnd::Failed(why))).map_or(ControlFlow::Continue(()), ControlFlow::Break)
     })
 }
 
 /// The records that arrive within one tick.
-async fn take(env: &Env, reading: &mut ConsumerReading<'_>) -> Result<Vec<ConsumedRecord>, ClientError> {
+async fn take(env: &Env, reading: &mut ConsumerPoll<'_>) -> Result<Vec<ConsumedRecord>, ClientError> {
     match reading.wait(env.now() + TICK).await? {
         true => Ok(reading.take(usize::MAX).await?.unwrap_or_default()),
         false => Ok(Vec::new()),

@@ -10,8 +10,8 @@ use std::io::Write;
 
 use super::filter::field_path;
 use super::json_text::{any_at, is_json, readable, tokens, union_branch, unquoted};
-use super::record::ShownRecord;
-use ottla_base::phrases::{byte_size, is_deceptive};
+use super::record::StoredRecordRef;
+use ottla_base::phrases::{byte_size, is_unsafe_char};
 use ottla_base::timestamps::timestamp_text;
 
 /// An Excel cell holds 32,767 UTF-16 units, and longer text overflows into other cells.
@@ -46,7 +46,7 @@ impl CsvLayout {
     }
 
     /// Appends the row for a record whose key and value are already decoded. Null is an empty cell without quotes.
-    pub fn write(&self, out: &mut Vec<u8>, record: &ShownRecord<'_>) {
+    pub fn write(&self, out: &mut Vec<u8>, record: &StoredRecordRef<'_>) {
         self.write_cell(out, record.topic);
         let time = if record.timestamp_ms < 0 { String::new() } else { timestamp_text(record.timestamp_ms) };
         _ = write!(out, ",{},{},{time}", record.partition, record.offset);
@@ -85,7 +85,7 @@ impl CsvLayout {
                 cell.insert(at, '\'');
                 units += 1;
             }
-            if is_deceptive(c) && (self.is_terminal || !FOREIGN_SEPARATORS.contains(&c)) {
+            if is_unsafe_char(c) && (self.is_terminal || !FOREIGN_SEPARATORS.contains(&c)) {
                 cell.extend(c.escape_default());
                 units += c.escape_default().len();
             } else {
@@ -174,7 +174,7 @@ mod tests {
         let mut out = layout.header();
         layout.write(
             &mut out,
-            &ShownRecord { topic: "t", key: Some(b"\xff"), value, headers: &headers, ..Default::default() },
+            &StoredRecordRef { topic: "t", key: Some(b"\xff"), value, headers: &headers, ..Default::default() },
         );
         let header = "\u{feff}topic,partition,offset,timestamp,key,\"n\",\"/who/0\",\"'=x\",value,headers";
         let row = r#""t",0,0,1970-01-01T00:00:00Z,"0xff",-1.10,"Müller",,"{""n"":-1.10,""who"":[""Müller""]}","h=1""#;

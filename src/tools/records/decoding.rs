@@ -11,17 +11,17 @@ use tokio::sync::{mpsc, oneshot};
 use super::filter::{KeyOrValue, RecordCondition, field_path};
 use super::json_text::any_at;
 use super::proto_decoder::{BareProtoDecoder, is_binary};
-use super::record::ShownRecord;
+use super::record::StoredRecordRef;
 use super::schema_loader::{LoadedSchema, STEPS_MAX, SchemaLoadFailure, SchemaLoader};
 use ottla_base::env::Env;
 use ottla_base::phrases::counted;
 use ottla_schemas::{Framed, JsonStyle, SchemaRef, SchemaType, WorkBudget};
 
 /// The limits on cached schemas and on distinct warnings.
-const KNOWN_MAX: usize = 1000;
+const CACHED_SCHEMAS_MAX: usize = 1000;
 const WARNINGS_MAX: usize = 10;
 /// Each 64-bit number may look like a different schema ID. After this many wrong guesses, such data is left undecoded.
-const CHANCE_MISSES_MAX: usize = 20;
+const FALSE_IDS_MAX: usize = 20;
 /// A field that is missing from this many records, and was never seen, is reported without waiting for the end.
 const FIELD_MISSES_MAX: usize = 10_000;
 
@@ -46,7 +46,7 @@ pub struct RecordView {
     has_registry: bool,
     queries: mpsc::Sender<SchemaQuery>,
     known: BTreeMap<(KeyOrValue, SchemaRef), SchemaOutcome>,
-    chance_misses: [usize; 2],
+    false_id_counts: [usize; 2],
     warn: fn(&str),
     /// The parts and schemas already warned about. `None` stands for data without a schema ID.
     warned: BTreeSet<(KeyOrValue, Option<SchemaRef>)>,
@@ -115,7 +115,7 @@ impl RecordView {
             has_registry,
             queries,
             known: BTreeMap::new(),
-            chance_misses: [0; 2],
+            false_id_counts: [0; 2],
             warn,
             warned: BTreeSet::new(),
         }
@@ -151,7 +151,7 @@ impl RecordView {
         }
     }
 
-    fn check_columns(&mut self, record: &ShownRecord<'_>) {
+    fn check_columns(&mut self, record: &StoredRecordRef<'_>) {
         let mut columns = std::mem::take(&mut self.unseen_columns);
         let json = self.bytes(record, KeyOrValue::Value).and_then(|bytes| str::from_utf8(bytes).ok());
         columns.retain_mut(|column| {
@@ -164,7 +164,7 @@ impl RecordView {
 
     /// Makes `record` the current record, and returns whether it matches. If it does, the parts to be printed are
     /// decoded.
-    pub(super) fn accept(&mut self, record: &ShownRecord<'_>) -> Result<bool, String> {
+    pub(super) fn accept(&mut self, record: &StoredRecordRef<'_>) -> Result<bool, String> {
         self.parts.iter_mut().for_each(|part| part.state = DecodingState::Unread);
         for at in 0..self.conditions.len() {
             let bytes = match self.conditions[at].part() {
@@ -180,7 +180,7 @@ impl RecordView {
             if let Err(mismatch) = &outcome
                 && self.mismatched.insert(at)
             {
-                let ShownRecord { topic, partition, offset, .. } = record;
+                let StoredRecordRef { topic, partition, offset, .. } = record;
                 (self.warn)(&format!(
                     "--where: {mismatch}. Such records are skipped; the first is at {topic}-{partition}, offset \
                      {offset}"
@@ -202,7 +202,7 @@ impl RecordView {
     }
 
     /// The JSON of a part of the current record that was deserialized, or else its bytes.
-    pub(super) fn bytes<'a>(&'a self, record: &ShownRecord<'a>, part: KeyOrValue) -> Option<&'a [u8]> {
+    pub(super) fn bytes<'a>(&'a self, record: &StoredRecordRef<'a>, part: KeyOrValue) -> Option<&'a [u8]> {
         match &self.parts[part as usize] {
             ViewedPart { state: DecodingState::Decoded(..) | DecodingState::DecodedWithoutId, json } => {
                 Some(json.as_bytes())
@@ -212,7 +212,7 @@ impl RecordView {
     }
 
     /// A part of the current record; `None` if it is printed as it is stored.
-    pub(super) fn field<'a>(&'a self, record: &ShownRecord<'a>, part: KeyOrValue) -> Option<DecodedField<'a>> {
+    pub(super) fn field<'a>(&'a self, record: &StoredRecordRef<'a>, part: KeyOrValue) -> Option<DecodedField<'a>> {
         let ViewedPart { state, json } = &self.parts[part as usize];
         self.decodes[part as usize].then(|| match state {
             DecodingState::Decoded(schema, indexes) => {
@@ -229,7 +229,7 @@ impl RecordView {
         })
     }
 
-    fn read(&mut self, record: &ShownRecord<'_>, part: KeyOrValue) -> Result<(), String> {
+    fn read(&mut self, record: &StoredRecordRef<'_>, part: KeyOrValue) -> Result<(), String> {
         if !matches!(self.parts[part as usize].state, DecodingState::Unread) {
             return Ok(());
         }
@@ -237,10 +237,10 @@ impl RecordView {
         let data = record.part(part).filter(|data| header.is_some() || matches!(data.first(), Some(0 | 1)));
         let framed = data.and_then(|data| Framed::parse(data, header).ok());
         let is_new_guess =
-            |framed: &Framed<'_>| !framed.is_deliberate() && !self.known.contains_key(&(part, framed.schema));
+            |framed: &Framed<'_>| !framed.is_unambiguous() && !self.known.contains_key(&(part, framed.schema));
         let is_plausible = |framed: &Framed<'_>| {
             !(matches!(framed.schema, SchemaRef::Id(..=0))
-                || self.chance_misses[part as usize] >= CHANCE_MISSES_MAX && is_new_guess(framed))
+                || self.false_id_counts[part as usize] >= FALSE_IDS_MAX && is_new_guess(framed))
         };
         let Some(framed) = framed.filter(is_plausible) else {
             self.read_without_id(record, part);
@@ -250,19 +250,19 @@ impl RecordView {
         let schema = self.schema(record.topic, part, framed.schema);
         let json = &mut self.parts[part as usize].json;
         json.clear();
-        let is_deliberate = framed.is_deliberate();
+        let is_unambiguous = framed.is_unambiguous();
         let state = match schema.map(|schema| (schema.decode(self.style, &framed, json), schema)) {
-            Ok((Ok(indexes), schema)) if is_deliberate || schema.is_whole(self.style, &framed, json) => {
+            Ok((Ok(indexes), schema)) if is_unambiguous || schema.is_whole(self.style, &framed, json) => {
                 DecodingState::Decoded(schema, indexes)
             }
-            Err(SchemaLoadFailure::Registry(why)) if is_deliberate || self.has_registry => return Err(why),
-            Ok((Err(why), schema)) if is_deliberate => {
+            Err(SchemaLoadFailure::Registry(why)) if is_unambiguous || self.has_registry => return Err(why),
+            Ok((Err(why), schema)) if is_unambiguous => {
                 DecodingState::Failed(format!("the data does not match schema {}: {why}", schema.id))
             }
-            Err(SchemaLoadFailure::Unusable(why)) if is_deliberate => DecodingState::Failed(why),
+            Err(SchemaLoadFailure::Unusable(why)) if is_unambiguous => DecodingState::Failed(why),
             _ => DecodingState::Plain,
         };
-        self.chance_misses[part as usize] += usize::from(is_guess && matches!(state, DecodingState::Plain));
+        self.false_id_counts[part as usize] += usize::from(is_guess && matches!(state, DecodingState::Plain));
         if let DecodingState::Failed(why) = &state {
             self.warn_once(record, part, Some(framed.schema), why);
         }
@@ -273,7 +273,7 @@ impl RecordView {
         Ok(())
     }
 
-    fn read_without_id(&mut self, record: &ShownRecord<'_>, part: KeyOrValue) {
+    fn read_without_id(&mut self, record: &StoredRecordRef<'_>, part: KeyOrValue) {
         let viewed = &mut self.parts[part as usize];
         viewed.state = DecodingState::Plain;
         let Some(data) = record.part(part) else { return };
@@ -301,16 +301,16 @@ impl RecordView {
         }
     }
 
-    fn warn_once(&mut self, record: &ShownRecord<'_>, part: KeyOrValue, schema: Option<SchemaRef>, why: &str) {
+    fn warn_once(&mut self, record: &StoredRecordRef<'_>, part: KeyOrValue, schema: Option<SchemaRef>, why: &str) {
         if self.warned.len() < WARNINGS_MAX && self.warned.insert((part, schema)) {
-            let ShownRecord { topic, partition, offset, .. } = record;
+            let StoredRecordRef { topic, partition, offset, .. } = record;
             let name = part.name();
             (self.warn)(&format!("cannot deserialize the {name} at {topic}-{partition}, offset {offset}: {why}"));
         }
     }
 
     fn schema(&mut self, topic: &str, part: KeyOrValue, id: SchemaRef) -> SchemaOutcome {
-        if self.known.len() >= KNOWN_MAX {
+        if self.known.len() >= CACHED_SCHEMAS_MAX {
             self.known.clear();
         }
         let load = || {

@@ -9,13 +9,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::filter::KeyOrValue;
-use super::json_line::PartNote;
+use super::json_line::PartEncodingHint;
 use super::record::OutgoingRecord;
 use super::schema_loader::{LoadedSchema, SchemaLoader};
 use ottla_schemas::json::Json;
 use ottla_schemas::{Framed, JsonStyle, SchemaRef};
 
-const KNOWN_MAX: usize = 1000;
+const CACHED_SCHEMAS_MAX: usize = 1000;
 
 /// Serializes the records of one topic.
 pub struct RecordEncoder {
@@ -48,7 +48,11 @@ impl RecordEncoder {
     }
 
     /// Replaces the JSON of the key and the value by their serialized form. The error names the part and the field.
-    pub(super) async fn encode(&mut self, record: &mut OutgoingRecord, notes: [PartNote; 2]) -> Result<(), String> {
+    pub(super) async fn encode(
+        &mut self,
+        record: &mut OutgoingRecord,
+        notes: [PartEncodingHint; 2],
+    ) -> Result<(), String> {
         let mut is_plain = true;
         for (part, note) in KeyOrValue::BOTH.into_iter().zip(notes) {
             let data = if part == KeyOrValue::Key { &mut record.key } else { &mut record.value };
@@ -73,7 +77,7 @@ impl RecordEncoder {
         Ok(())
     }
 
-    async fn schema_of(&mut self, part: KeyOrValue, note: &PartNote) -> Result<Option<PartSchema>, String> {
+    async fn schema_of(&mut self, part: KeyOrValue, note: &PartEncodingHint) -> Result<Option<PartSchema>, String> {
         let given = self.parts[part as usize].clone();
         let message = given.as_ref().and_then(|given| given.message.clone()).or_else(|| note.message.clone());
         let Some(id) = note.schema.filter(|_| !given.as_ref().is_some_and(|given| given.is_chosen)) else {
@@ -81,7 +85,7 @@ impl RecordEncoder {
         };
         if !self.known.contains_key(&(part, id)) {
             let schema = self.schemas.named(id, &part.subject(&self.topic)).await?;
-            if self.known.len() >= KNOWN_MAX {
+            if self.known.len() >= CACHED_SCHEMAS_MAX {
                 self.known.clear();
             }
             self.known.insert((part, id), schema);
@@ -106,7 +110,7 @@ impl RecordEncoder {
         schema: &LoadedSchema,
         message: Option<&[i32]>,
         data: &Bytes,
-        note: &PartNote,
+        note: &PartEncodingHint,
     ) -> Result<(Vec<u8>, Vec<u8>), String> {
         let text = str::from_utf8(data).map_err(|_| "the text is not valid UTF-8")?;
         let is_readable = self.style == JsonStyle::Readable;

@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 
 use regex::bytes::{Regex, RegexBuilder};
 
-use super::json_text::{any_at, any_spelling, union_branch, unquoted};
+use super::json_text::{any_at, any_variant_matches, union_branch, unquoted};
 use super::operand::{ComparedValue, Operand, TypeMismatch, inside_quotes};
 use ottla_base::ids::WallMillis;
 use ottla_records::Header;
@@ -33,13 +33,13 @@ const OPERATORS: [(&str, &str, bool); 10] = [
 /// One `--where` condition, such as `amount > 100`.
 #[derive(Clone, Debug)]
 pub struct RecordCondition {
-    place: ConditionPlace,
-    test: FilterTest,
+    place: ConditionTarget,
+    test: FilterPredicate,
     is_negated: bool,
 }
 
 #[derive(Clone, Debug)]
-enum ConditionPlace {
+enum ConditionTarget {
     /// The key or the value, with the path of a field in it. An empty path means the whole key or value.
     Part(KeyOrValue, Vec<String>),
     Header(String),
@@ -54,7 +54,7 @@ pub enum KeyOrValue {
 
 /// A test of some bytes, or of a JSON value.
 #[derive(Clone, Debug)]
-pub enum FilterTest {
+pub enum FilterPredicate {
     Finds(Regex),
     Equals(Operand),
     /// Matches if the comparison gives either of the two orderings.
@@ -78,15 +78,15 @@ impl KeyOrValue {
     }
 }
 
-impl FilterTest {
+impl FilterPredicate {
     /// Parses a test. `test` is empty for "contains", or is `regex`, `equals`, `lt`, `le`, `gt` or `ge`. Relative times
     /// are based on `now_ms`.
-    pub fn parse(test: &str, text: &str, now_ms: WallMillis) -> Result<FilterTest, String> {
+    pub fn parse(test: &str, text: &str, now_ms: WallMillis) -> Result<FilterPredicate, String> {
         use Ordering::{Equal, Greater, Less};
         let finds = |pattern: &str, ignores_case| {
             let mut builder = RegexBuilder::new(pattern);
             match builder.case_insensitive(ignores_case).size_limit(COMPILED_BYTES_MAX).nest_limit(32).build() {
-                Ok(compiled) => Ok(FilterTest::Finds(compiled)),
+                Ok(compiled) => Ok(FilterPredicate::Finds(compiled)),
                 Err(regex::Error::Syntax(why)) => {
                     let why = why.lines().last().unwrap_or_default().trim_start_matches("error: ");
                     Err(format!("invalid regular expression: {why}"))
@@ -100,12 +100,12 @@ impl FilterTest {
         };
         let compares = |results| {
             let operand = Operand::parse(text, now_ms);
-            operand.check_ordered().map(|()| FilterTest::Compares(operand, results))
+            operand.check_ordered().map(|()| FilterPredicate::Compares(operand, results))
         };
         match test {
             "" => finds(&regex::escape(text), true),
             "regex" => finds(text, false),
-            "equals" => Ok(FilterTest::Equals(Operand::parse(text, now_ms))),
+            "equals" => Ok(FilterPredicate::Equals(Operand::parse(text, now_ms))),
             "lt" => compares([Less, Less]),
             "le" => compares([Less, Equal]),
             "gt" => compares([Greater, Greater]),
@@ -117,32 +117,34 @@ impl FilterTest {
     /// Tests a whole key, value or header. If that is a JSON string, its quotes are optional.
     pub fn holds(&self, bytes: &[u8], mismatch: &OnceCell<TypeMismatch>) -> bool {
         let string = bytes.starts_with(b"\"").then(|| str::from_utf8(bytes).ok()).flatten().map(unquoted);
-        let test = |bytes: &[u8]| self.holds_for(ComparedValue { bytes, is_json_number: false }, mismatch);
+        let test = |bytes: &[u8]| self.matches_value(ComparedValue { bytes, is_json_number: false }, mismatch);
         match string {
             None => test(bytes),
-            Some(string) if matches!(self, FilterTest::Compares(..)) => test(string.as_bytes()),
+            Some(string) if matches!(self, FilterPredicate::Compares(..)) => test(string.as_bytes()),
             Some(string) => test(string.as_bytes()) || test(bytes),
         }
     }
 
     /// Tests a JSON field. A union's branch name is skipped, so that its value is tested.
-    pub fn holds_for_json(&self, json: &str, mismatch: &OnceCell<TypeMismatch>) -> bool {
+    pub fn matches_json(&self, json: &str, mismatch: &OnceCell<TypeMismatch>) -> bool {
         let json = union_branch(json).filter(|inner| !inner.starts_with(['{', '['])).unwrap_or(json);
-        if matches!(self, FilterTest::Compares(..)) && (json == "null" || json.starts_with(['{', '['])) {
+        if matches!(self, FilterPredicate::Compares(..)) && (json == "null" || json.starts_with(['{', '['])) {
             return false;
         }
         let is_json_number = json.starts_with(|first: char| first == '-' || first.is_ascii_digit());
-        self.holds_for(ComparedValue { bytes: unquoted(json).as_bytes(), is_json_number }, mismatch)
+        self.matches_value(ComparedValue { bytes: unquoted(json).as_bytes(), is_json_number }, mismatch)
     }
 
-    fn holds_for(&self, value: ComparedValue<'_>, mismatch: &OnceCell<TypeMismatch>) -> bool {
+    fn matches_value(&self, value: ComparedValue<'_>, mismatch: &OnceCell<TypeMismatch>) -> bool {
         let outcome = match self {
-            FilterTest::Finds(pattern) => Ok(any_spelling(value.bytes, |bytes| pattern.is_match(bytes))),
-            FilterTest::Equals(operand) if any_spelling(value.bytes, |bytes| bytes == operand.text().as_bytes()) => {
+            FilterPredicate::Finds(pattern) => Ok(any_variant_matches(value.bytes, |bytes| pattern.is_match(bytes))),
+            FilterPredicate::Equals(operand)
+                if any_variant_matches(value.bytes, |bytes| bytes == operand.text().as_bytes()) =>
+            {
                 Ok(true)
             }
-            FilterTest::Equals(operand) => operand.equals(value),
-            FilterTest::Compares(operand, results) => operand.order(value).map(|order| results.contains(&order)),
+            FilterPredicate::Equals(operand) => operand.equals(value),
+            FilterPredicate::Compares(operand, results) => operand.order(value).map(|order| results.contains(&order)),
         };
         outcome.unwrap_or_else(|found| {
             _ = mismatch.set(found);
@@ -176,37 +178,37 @@ impl RecordCondition {
         let steps = |path: &str| path.split('.').filter(|step| !step.is_empty()).map(str::to_owned).collect();
         let place = match field.split_once('.').unwrap_or((field, "")) {
             _ if field.starts_with('/') => {
-                ConditionPlace::Part(KeyOrValue::Value, json_pointer(field).ok_or("the JSON pointer is too long")?)
+                ConditionTarget::Part(KeyOrValue::Value, json_pointer(field).ok_or("the JSON pointer is too long")?)
             }
-            ("header" | "headers", name) if !name.is_empty() => ConditionPlace::Header(name.to_owned()),
-            ("key", path) => ConditionPlace::Part(KeyOrValue::Key, steps(path)),
-            ("value", path) => ConditionPlace::Part(KeyOrValue::Value, steps(path)),
-            _ => ConditionPlace::Part(KeyOrValue::Value, steps(field)),
+            ("header" | "headers", name) if !name.is_empty() => ConditionTarget::Header(name.to_owned()),
+            ("key", path) => ConditionTarget::Part(KeyOrValue::Key, steps(path)),
+            ("value", path) => ConditionTarget::Part(KeyOrValue::Value, steps(path)),
+            _ => ConditionTarget::Part(KeyOrValue::Value, steps(field)),
         };
         // Comparisons keep the quotes, because they affect how the operand is compared.
         let operand = bare.filter(|_| matches!(test, "" | "regex")).unwrap_or(operand);
-        Ok(RecordCondition { place, test: FilterTest::parse(test, operand, now_ms)?, is_negated })
+        Ok(RecordCondition { place, test: FilterPredicate::parse(test, operand, now_ms)?, is_negated })
     }
 
     /// The part that the condition is about; `None` for a header.
     pub(super) fn part(&self) -> Option<KeyOrValue> {
-        if let ConditionPlace::Part(part, _) = self.place { Some(part) } else { None }
+        if let ConditionTarget::Part(part, _) = self.place { Some(part) } else { None }
     }
 
     /// The field or header that the condition is about, such as `the field amount`; `None` for a whole key or value.
     pub(super) fn field_name(&self) -> Option<String> {
         match &self.place {
-            ConditionPlace::Header(name) => Some(format!("the header {name}")),
-            ConditionPlace::Part(_, path) if path.is_empty() => None,
-            ConditionPlace::Part(part, path) => Some(format!("the field {} in its {}", path.join("."), part.name())),
+            ConditionTarget::Header(name) => Some(format!("the header {name}")),
+            ConditionTarget::Part(_, path) if path.is_empty() => None,
+            ConditionTarget::Part(part, path) => Some(format!("the field {} in its {}", path.join("."), part.name())),
         }
     }
 
     /// True if a record has the field or header. The arguments are those of [`RecordCondition::holds`].
     pub(super) fn finds_field(&self, bytes: Option<&[u8]>, headers: &[Header]) -> bool {
         match &self.place {
-            ConditionPlace::Header(name) => headers.iter().any(|header| header.key == *name),
-            ConditionPlace::Part(_, path) => {
+            ConditionTarget::Header(name) => headers.iter().any(|header| header.key == *name),
+            ConditionTarget::Part(_, path) => {
                 bytes.and_then(|bytes| str::from_utf8(bytes).ok()).is_some_and(|text| any_at(text, path, &|_| true))
             }
         }
@@ -216,21 +218,21 @@ impl RecordCondition {
     /// matches no test, and therefore matches every negated one.
     pub(super) fn holds(&self, bytes: Option<&[u8]>, headers: &[Header]) -> Result<bool, TypeMismatch> {
         let mismatch = OnceCell::new();
-        let is_null = |value: &str| value == "null" && !matches!(self.test, FilterTest::Equals(_));
-        let holds_for = |value: &str| !is_null(value) && self.test.holds_for_json(value, &mismatch);
+        let is_null = |value: &str| value == "null" && !matches!(self.test, FilterPredicate::Equals(_));
+        let matches_value = |value: &str| !is_null(value) && self.test.matches_json(value, &mismatch);
         let is_hit = match (&self.place, bytes) {
-            (ConditionPlace::Header(name), _) => {
+            (ConditionTarget::Header(name), _) => {
                 let mut named = headers.iter().filter(|header| header.key == *name);
                 named.any(|header| self.test.holds(header.value.as_deref().unwrap_or_default(), &mismatch))
             }
-            (ConditionPlace::Part(_, path), None) => path.is_empty() && holds_for("null"),
-            (ConditionPlace::Part(_, path), Some(bytes)) if path.is_empty() => self.test.holds(bytes, &mismatch),
-            (ConditionPlace::Part(_, path), Some(bytes)) => {
-                str::from_utf8(bytes).is_ok_and(|text| any_at(text, path, &holds_for))
+            (ConditionTarget::Part(_, path), None) => path.is_empty() && matches_value("null"),
+            (ConditionTarget::Part(_, path), Some(bytes)) if path.is_empty() => self.test.holds(bytes, &mismatch),
+            (ConditionTarget::Part(_, path), Some(bytes)) => {
+                str::from_utf8(bytes).is_ok_and(|text| any_at(text, path, &matches_value))
             }
         };
         // `status != ok` is true of the number 500. Whether `amount != 99,50` is true of 99.5 is unknown.
-        let is_certain = is_hit || self.is_negated && matches!(&self.test, FilterTest::Equals(it) if it.is_word());
+        let is_certain = is_hit || self.is_negated && matches!(&self.test, FilterPredicate::Equals(it) if it.is_word());
         match mismatch.into_inner() {
             Some(mismatch) if !is_certain => Err(mismatch),
             _ => Ok(is_hit != self.is_negated),

@@ -9,7 +9,7 @@ use ottla_base::phrases::byte_size;
 
 /// Below the maximum request size that brokers accept.
 const LINE_BYTES_MAX: usize = 64 << 20;
-const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
+const UTF8_BOM: &[u8] = b"\xef\xbb\xbf";
 
 /// The rules for splitting input into lines.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -34,7 +34,7 @@ pub struct InputLines {
     searched: usize,
     number: u64,
     is_ended: bool,
-    is_after_return: bool,
+    is_after_cr: bool,
     /// The error that prevents reading anything after `text`.
     fault: Option<&'static str>,
 }
@@ -55,7 +55,7 @@ impl InputLines {
             searched: 0,
             number: 0,
             is_ended: false,
-            is_after_return: false,
+            is_after_cr: false,
             fault: None,
         }
     }
@@ -95,8 +95,8 @@ impl InputLines {
                 other => return Some(other),
             };
             // Concatenated files can have a byte order mark in the middle.
-            if line.starts_with(UTF8_MARK) {
-                line.advance(UTF8_MARK.len());
+            if line.starts_with(UTF8_BOM) {
+                line.advance(UTF8_BOM.len());
             }
             if line.ends_with(b"\r") {
                 line.truncate(line.len() - 1);
@@ -109,7 +109,7 @@ impl InputLines {
     }
 
     fn split(&mut self) -> Option<Result<Bytes, String>> {
-        if !self.text.is_empty() && std::mem::take(&mut self.is_after_return) && self.text[0] == b'\n' {
+        if !self.text.is_empty() && std::mem::take(&mut self.is_after_cr) && self.text[0] == b'\n' {
             self.text.advance(1);
         }
         let other_end = if self.rules == LineRules::Java { b'\r' } else { b'\n' };
@@ -121,7 +121,7 @@ impl InputLines {
             }
             (Some(_), _) => {
                 let line = self.text.split_to(length).freeze();
-                self.is_after_return = self.text.get_u8() == b'\r';
+                self.is_after_cr = self.text.get_u8() == b'\r';
                 Ok(line)
             }
             (None, Some(why)) => Err(why.to_owned()),

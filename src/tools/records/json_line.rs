@@ -20,10 +20,10 @@ use serde::de::IgnoredAny;
 use super::decoding::{DecodedField, RecordView};
 use super::filter::KeyOrValue;
 use super::json_text::{is_json, tokens};
-use super::record::{OutgoingRecord, ShownRecord};
+use super::record::{OutgoingRecord, StoredRecordRef};
 use crate::quantities::parse_time;
 use ottla_base::ids::WallMillis;
-use ottla_base::phrases::{is_deceptive, printable};
+use ottla_base::phrases::{is_unsafe_char, printable};
 use ottla_records::{Header, NO_TIMESTAMP};
 use ottla_schemas::SchemaRef;
 
@@ -52,7 +52,7 @@ const QUOTED_CHARS_MAX: usize = 60;
 
 /// What a line says about its key or its value, other than the bytes.
 #[derive(Default)]
-pub(super) struct PartNote {
+pub(super) struct PartEncodingHint {
     /// The part was a JSON string, and its quotes have been removed.
     pub is_string: bool,
     /// The part was Base64 or could not be deserialized, so it is already in its final form.
@@ -62,22 +62,22 @@ pub(super) struct PartNote {
 }
 
 /// Appends the line of a record, with its line feed.
-pub fn write_json_line(out: &mut Vec<u8>, record: &ShownRecord<'_>) {
+pub fn write_json_line(out: &mut Vec<u8>, record: &StoredRecordRef<'_>) {
     write_viewed_line(out, record, None);
 }
 
 /// Appends the line of `record`, which must be the current record of `view`.
-pub(super) fn write_viewed_line(out: &mut Vec<u8>, record: &ShownRecord<'_>, view: Option<&RecordView>) {
+pub(super) fn write_viewed_line(out: &mut Vec<u8>, record: &StoredRecordRef<'_>, view: Option<&RecordView>) {
     write_decoded_line(out, record, |part| view?.field(record, part));
 }
 
 /// As [`write_json_line`], with the key and the value that `decoded` returns instead of the stored ones.
 pub fn write_decoded_line<'a>(
     out: &mut Vec<u8>,
-    record: &ShownRecord<'_>,
+    record: &StoredRecordRef<'_>,
     decoded: impl Fn(KeyOrValue) -> Option<DecodedField<'a>>,
 ) {
-    let ShownRecord { partition, offset, timestamp_ms, .. } = record;
+    let StoredRecordRef { partition, offset, timestamp_ms, .. } = record;
     out.extend_from_slice(b"{\"topic\":");
     write_string(out, record.topic);
     _ = write!(out, ",\"partition\":{partition},\"offset\":{offset},\"timestamp\":{timestamp_ms}");
@@ -100,7 +100,7 @@ pub fn write_decoded_line<'a>(
 /// a string is taken as its exact text, the headers may be an object, and the timestamp may be an RFC 3339 time. Topic
 /// and offset have no effect. Also returns what the line says about the schemas of its key and value. An error names
 /// the field or the column.
-pub(super) fn parse_noted_line(line: &[u8]) -> Result<(OutgoingRecord, [PartNote; 2]), String> {
+pub(super) fn parse_line_with_hints(line: &[u8]) -> Result<(OutgoingRecord, [PartEncodingHint; 2]), String> {
     let line = str::from_utf8(line).map_err(|error| format!("invalid UTF-8 at byte {}", error.valid_up_to() + 1))?;
     if let Err(error) = serde_json::from_str::<IgnoredAny>(line) {
         let advice = if error.is_eof() { ". Convert pretty-printed JSON with `jq -c`" } else { "" };
@@ -139,13 +139,17 @@ pub(super) fn parse_noted_line(line: &[u8]) -> Result<(OutgoingRecord, [PartNote
 }
 
 /// Builds the note for a key or value. `of_schema` holds the schema ID, the message type and the error.
-fn note(name: &str, [plain, encoded]: [Option<&str>; 2], of_schema: &[Option<&str>]) -> Result<PartNote, String> {
+fn note(
+    name: &str,
+    [plain, encoded]: [Option<&str>; 2],
+    of_schema: &[Option<&str>],
+) -> Result<PartEncodingHint, String> {
     let given = |at: usize| of_schema[at].filter(|json| *json != "null");
     let id = |json: &str| {
         SchemaRef::parse(json.trim_matches('"'))
             .ok_or_else(|| format!("\"{name}_schema_id\" must be a number or a GUID"))
     };
-    Ok(PartNote {
+    Ok(PartEncodingHint {
         is_string: plain.is_some_and(|json| json.starts_with('"')),
         is_binary: encoded.is_some() || given(2).is_some(),
         schema: given(0).map(id).transpose()?,
@@ -195,7 +199,7 @@ fn write_json(out: &mut Vec<u8>, json: &str) {
         return out.extend_from_slice(json.as_bytes());
     }
     for c in json.chars() {
-        match is_deceptive(c) {
+        match is_unsafe_char(c) {
             true => _ = write!(out, "\\u{:04x}", u32::from(c)),
             false => out.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes()),
         }
@@ -228,7 +232,7 @@ fn write_string(out: &mut Vec<u8>, mut text: &str) {
             c @ ('"' | '\\') => out.extend_from_slice(&[b'\\', c as u8]),
             '\n' => out.extend_from_slice(b"\\n"),
             '\t' => out.extend_from_slice(b"\\t"),
-            c if is_deceptive(c) => _ = write!(out, "\\u{:04x}", u32::from(c)),
+            c if is_unsafe_char(c) => _ = write!(out, "\\u{:04x}", u32::from(c)),
             c => out.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes()),
         }
         text = rest.as_str();
@@ -338,7 +342,7 @@ mod tests {
     use super::*;
 
     fn parse_json_line(line: &[u8]) -> Result<OutgoingRecord, String> {
-        parse_noted_line(line).map(|(record, _)| record)
+        parse_line_with_hints(line).map(|(record, _)| record)
     }
 
     fn bytes() -> impl Strategy<Value = Bytes> {
@@ -356,11 +360,12 @@ mod tests {
             timestamp_ms in -1..=i64::MAX,
         ) {
             let headers: Vec<_> = headers.into_iter().map(|(key, value)| Header { key, value }).collect();
-            let placed = ShownRecord { topic: "t", partition: 3, offset: i64::MAX, timestamp_ms, ..Default::default() };
-            let shown = ShownRecord { key: key.as_deref(), value: value.as_deref(), headers: &headers, ..placed };
+            let placed =
+                StoredRecordRef { topic: "t", partition: 3, offset: i64::MAX, timestamp_ms, ..Default::default() };
+            let shown = StoredRecordRef { key: key.as_deref(), value: value.as_deref(), headers: &headers, ..placed };
             let mut line = Vec::new();
             write_json_line(&mut line, &shown);
-            prop_assert!(!str::from_utf8(&line).unwrap().strip_suffix('\n').unwrap().contains(is_deceptive));
+            prop_assert!(!str::from_utf8(&line).unwrap().strip_suffix('\n').unwrap().contains(is_unsafe_char));
             let record = OutgoingRecord { partition: Some(3), timestamp_ms: Some(timestamp_ms), key, value, headers };
             prop_assert_eq!(parse_json_line(&line), Ok(record));
         }

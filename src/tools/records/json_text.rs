@@ -7,7 +7,7 @@ use std::borrow::Cow;
 
 use serde::de::IgnoredAny;
 
-use ottla_base::phrases::is_deceptive;
+use ottla_base::phrases::is_unsafe_char;
 
 /// A line feed and the indentation of the deepest level. Anything nested deeper stays on one line.
 const INDENT: &str = "\n                                                                ";
@@ -16,7 +16,7 @@ const INDENTED_BYTES_MAX: usize = 4 << 20;
 
 /// The kind of a piece of indented JSON.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum JsonPiece {
+pub enum JsonFragmentKind {
     Name,
     Text,
     /// A number, `true`, `false` or `null`.
@@ -44,7 +44,7 @@ pub fn indented(text: &str) -> Option<String> {
 }
 
 /// Indents a text that [`is_json`], passing each piece to `put`.
-pub fn indent<'a>(text: &'a str, mut put: impl FnMut(JsonPiece, &'a str)) {
+pub fn indent<'a>(text: &'a str, mut put: impl FnMut(JsonFragmentKind, &'a str)) {
     let mut tokens = JsonTokens { rest: text }.peekable();
     let mut depth = 0usize;
     let mut before = "";
@@ -52,14 +52,14 @@ pub fn indent<'a>(text: &'a str, mut put: impl FnMut(JsonPiece, &'a str)) {
         let has_opened = matches!(before, "{" | "[");
         let closes = matches!(token, "}" | "]");
         if (has_opened != closes || before == ",") && depth <= DEPTH_MAX {
-            put(JsonPiece::Frame, &INDENT[..=2 * depth.saturating_sub(usize::from(closes))]);
+            put(JsonFragmentKind::Frame, &INDENT[..=2 * depth.saturating_sub(usize::from(closes))]);
         }
         match token {
-            ":" => put(JsonPiece::Frame, ": "),
-            "{" | "[" | "}" | "]" | "," => put(JsonPiece::Frame, token),
-            _ if tokens.peek() == Some(&":") => put(JsonPiece::Name, token),
-            _ if token.starts_with('"') => put(JsonPiece::Text, token),
-            _ => put(JsonPiece::Literal, token),
+            ":" => put(JsonFragmentKind::Frame, ": "),
+            "{" | "[" | "}" | "]" | "," => put(JsonFragmentKind::Frame, token),
+            _ if tokens.peek() == Some(&":") => put(JsonFragmentKind::Name, token),
+            _ if token.starts_with('"') => put(JsonFragmentKind::Text, token),
+            _ => put(JsonFragmentKind::Literal, token),
         }
         depth = (depth + usize::from(matches!(token, "{" | "["))).saturating_sub(usize::from(closes));
         before = token;
@@ -116,11 +116,11 @@ pub fn readable(text: &str) -> Cow<'_, str> {
     if !has_escapes || serde_json::from_str::<IgnoredAny>(text).is_err() {
         return text.into();
     }
-    replace_escapes(text, |c| !is_deceptive(c) && c != '"' && c != '\\').into()
+    replace_escapes(text, |c| !is_unsafe_char(c) && c != '"' && c != '\\').into()
 }
 
 /// True if `is_hit` returns true for the bytes, for their [`readable`] form, or for the text with all escapes resolved.
-pub(super) fn any_spelling(bytes: &[u8], is_hit: impl Fn(&[u8]) -> bool) -> bool {
+pub(super) fn any_variant_matches(bytes: &[u8], is_hit: impl Fn(&[u8]) -> bool) -> bool {
     let escaped = || Some(bytes).filter(|bytes| bytes.contains(&b'\\')).and_then(|bytes| str::from_utf8(bytes).ok());
     is_hit(bytes)
         || escaped()

@@ -11,8 +11,8 @@ use ottla_records::Header;
 
 /// The prefixes of reader and formatter properties. An unknown property with such a prefix is an error. Scripts also
 /// pass properties that are meant for a client or another tool, and Kafka tolerates those.
-const OF_READER: [&str; 5] = ["parse.", "key.sep", "headers.", "null.", "ignore."];
-const OF_FORMATTER: [&str; 7] = ["print.", "key.sep", "key.des", "value.des", "headers.", "null.", "line."];
+const READER_PREFIXES: [&str; 5] = ["parse.", "key.sep", "headers.", "null.", "ignore."];
+const FORMATTER_PREFIXES: [&str; 7] = ["print.", "key.sep", "key.des", "value.des", "headers.", "null.", "line."];
 
 /// The properties that enable columns, in the order in which the columns are printed.
 const COLUMNS: [(&str, PrintedColumn); 8] = [
@@ -29,10 +29,10 @@ const COLUMNS: [(&str, PrintedColumn); 8] = [
 /// Reads a line as headers, a key and a value, of which the first two are optional.
 pub struct KafkaLineReader {
     /// The delimiters that end the headers and the key; `None` if lines do not have that part.
-    headers_end: Option<String>,
+    headers_delimiter: Option<String>,
     key_end: Option<String>,
-    between_headers: Regex,
-    header_key_end: String,
+    headers_separator: Regex,
+    header_key_separator: String,
     null_marker: Option<String>,
     ignores_errors: bool,
 }
@@ -53,21 +53,21 @@ impl KafkaLineReader {
                 return Err(format!("{} and {} may not be equal", names[one], names[other]));
             }
         }
-        let [key_end, headers_end, between_headers, header_key_end, null_marker] = marks;
-        let between_headers = Regex::new(&between_headers.unwrap_or_default());
+        let [key_end, headers_delimiter, headers_separator, header_key_separator, null_marker] = marks;
+        let headers_separator = Regex::new(&headers_separator.unwrap_or_default());
         let reader = KafkaLineReader {
-            headers_end: headers_end.filter(|_| take_switch(&mut unread.0, "parse.headers", false)),
-            key_end: key_end.filter(|_| take_switch(&mut unread.0, "parse.key", false)),
-            between_headers: between_headers.map_err(|_| "headers.separator is not a valid regular expression")?,
-            header_key_end: header_key_end.unwrap_or_default(),
+            headers_delimiter: headers_delimiter.filter(|_| take_bool_property(&mut unread.0, "parse.headers", false)),
+            key_end: key_end.filter(|_| take_bool_property(&mut unread.0, "parse.key", false)),
+            headers_separator: headers_separator.map_err(|_| "headers.separator is not a valid regular expression")?,
+            header_key_separator: header_key_separator.unwrap_or_default(),
             null_marker,
-            ignores_errors: take_switch(&mut unread.0, "ignore.error", false),
+            ignores_errors: take_bool_property(&mut unread.0, "ignore.error", false),
         };
-        unread.finish(&OF_READER, "reader", warn).map(|()| reader)
+        unread.finish(&READER_PREFIXES, "reader", warn).map(|()| reader)
     }
 
     pub(super) fn parse(&self, line: &str) -> Result<OutgoingRecord, String> {
-        let (headers, rest) = self.front(line, self.headers_end.as_deref(), "headers delimiter")?;
+        let (headers, rest) = self.front(line, self.headers_delimiter.as_deref(), "headers delimiter")?;
         let (key, value) = self.front(rest, self.key_end.as_deref(), "key separator")?;
         let headers = headers.filter(|headers| self.null_marker.as_deref() != Some(headers));
         Ok(OutgoingRecord {
@@ -88,10 +88,10 @@ impl KafkaLineReader {
     }
 
     fn headers(&self, text: &str) -> Result<Vec<Header>, String> {
-        let mut pairs: Vec<&str> = self.between_headers.split(text).collect();
+        let mut pairs: Vec<&str> = self.headers_separator.split(text).collect();
         // Java drops empty parts at the end.
         while !text.is_empty() && pairs.pop_if(|pair| pair.is_empty()).is_some() {}
-        let header = |pair: &str| match self.front(pair, Some(&self.header_key_end), "header key separator")? {
+        let header = |pair: &str| match self.front(pair, Some(&self.header_key_separator), "header key separator")? {
             (Some(key), value) => {
                 let key = self.nullable(key).ok_or("a header key cannot be the null marker")?;
                 Ok(Header { key, value: self.nullable(value) })
@@ -114,13 +114,13 @@ pub fn kafka_layout(
     warn: fn(&str),
 ) -> Result<LineLayout, String> {
     let mut unread = UnreadProperties(properties);
-    let shown = COLUMNS.into_iter().filter(|(name, _)| take_switch(&mut unread.0, name, *name == "print.value"));
+    let shown = COLUMNS.into_iter().filter(|(name, _)| take_bool_property(&mut unread.0, name, *name == "print.value"));
     let mut layout = LineLayout::new(shown.map(|(_, column)| column).collect(), is_terminal);
     layout.keeps_line_breaks = true;
     for (name, text) in [
         ("key.separator", &mut layout.separator),
         ("line.separator", &mut layout.line_end),
-        ("headers.separator", &mut layout.between_headers),
+        ("headers.separator", &mut layout.headers_separator),
         ("null.literal", &mut layout.null),
     ] {
         if let Some(given) = unread.0.remove(name) {
@@ -133,18 +133,18 @@ pub fn kafka_layout(
         ("headers.deserializer", &mut layout.header_decoder),
     ] {
         let Some(class) = unread.0.remove(name) else { continue };
-        *decoder = FieldDecoder::of_class(class.trim()).ok_or_else(|| {
+        *decoder = FieldDecoder::from_class_name(class.trim()).ok_or_else(|| {
             format!(
                 "{name}={class} is not supported: use Kafka's String, Long, Integer, Short, Double or Float \
                  deserializer"
             )
         })?;
     }
-    unread.finish(&OF_FORMATTER, "formatter", warn).map(|()| layout)
+    unread.finish(&FORMATTER_PREFIXES, "formatter", warn).map(|()| layout)
 }
 
 /// Removes a boolean property and returns its value. As in Kafka, any value other than true is false.
-pub fn take_switch(properties: &mut BTreeMap<String, String>, name: &str, default: bool) -> bool {
+pub fn take_bool_property(properties: &mut BTreeMap<String, String>, name: &str, default: bool) -> bool {
     properties.remove(name).map_or(default, |word| word.trim().eq_ignore_ascii_case("true"))
 }
 

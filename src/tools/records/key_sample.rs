@@ -9,11 +9,11 @@ use futures_util::future::join;
 
 use super::filter::KeyOrValue;
 use super::ranges::{RangePlan, StoredRanges, read_all};
-use super::record::ShownRecord;
+use super::record::StoredRecordRef;
 use super::schema_loader::{LoadedSchema, SchemaLoadFailure, SchemaLoader};
 use ottla_base::env::Env;
 use ottla_base::ids::{Offset, PartitionIndex};
-use ottla_client::{KafkaClient, ReaderChanges, Visible};
+use ottla_client::{IsolationLevel, KafkaClient, TopicReaderEvent};
 use ottla_schemas::{Framed, JsonStyle, SchemaRef};
 use ottla_security::acl::Operation;
 
@@ -29,7 +29,7 @@ pub struct KeySample(pub(super) BTreeSet<(Vec<u8>, PartitionIndex)>);
 impl KeySample {
     /// Samples the oldest and the newest keys. `None` if the client may not read the topic. `warn` is called if a read
     /// fails.
-    pub async fn of_both_ends(client: &KafkaClient, topic: &str, warn: fn(&str)) -> Option<KeySample> {
+    pub async fn sample_both_ends(client: &KafkaClient, topic: &str, warn: fn(&str)) -> Option<KeySample> {
         let found = client.describe_topics(Some(&[topic]), true).await.ok()?.pop()?;
         let count = found.operations.contains(&Operation::Read).then_some(found.partitions.len() as PartitionIndex)?;
         let (newest, oldest) = join(
@@ -61,7 +61,7 @@ impl KeySample {
         topic: &str,
     ) -> Result<Option<String>, String> {
         let subject = KeyOrValue::Key.subject(topic);
-        let mut ids = BTreeSet::from_iter(self.framed().map(|framed| (!framed.is_deliberate(), framed.schema)));
+        let mut ids = BTreeSet::from_iter(self.framed().map(|framed| (!framed.is_unambiguous(), framed.schema)));
         ids.retain(|(_, id)| schemas.iter().all(|schema| schema.id != *id));
         for (is_guess, id) in ids {
             let late = || Err(SchemaLoadFailure::Registry("the schema registry did not respond in time".into()));
@@ -105,7 +105,7 @@ impl KeySample {
 
     /// True if most keys start with a schema ID.
     pub fn is_serialized(&self) -> bool {
-        self.framed().filter(Framed::is_deliberate).count() * 2 > self.0.len()
+        self.framed().filter(Framed::is_unambiguous).count() * 2 > self.0.len()
     }
 
     fn framed(&self) -> impl Iterator<Item = Framed<'_>> {
@@ -123,10 +123,10 @@ impl KeySample {
             while taken < SAMPLED_RECORDS
                 && let Some(changes) = reader.news().await?
             {
-                let ReaderChanges::Records(runs) = changes else { continue };
+                let TopicReaderEvent::Records(runs) = changes else { continue };
                 for run in runs {
                     run.visit(|batch, record| {
-                        let record = ShownRecord::new(topic, run.source.partition, batch, record);
+                        let record = StoredRecordRef::new(topic, run.source.partition, batch, record);
                         sample.add(record.key, record.partition);
                         taken += 1;
                         if taken < SAMPLED_RECORDS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
@@ -147,7 +147,7 @@ async fn sampled_ranges(
     topic: &str,
     count: PartitionIndex,
 ) -> Result<(RangePlan, StoredRanges), String> {
-    let plan = RangePlan::stored(topic, &Vec::from_iter(0..count.min(SAMPLED_PARTITIONS)), Visible::Everything);
+    let plan = RangePlan::stored(topic, &Vec::from_iter(0..count.min(SAMPLED_PARTITIONS)), IsolationLevel::Everything);
     let ranges = plan.stored_ranges(client).await?;
     Ok((plan, ranges))
 }

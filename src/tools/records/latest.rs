@@ -6,7 +6,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::ops::RangeInclusive;
 
 use super::ranges::{RangePlan, StoredRanges, read_all};
-use super::record::ShownRecord;
+use super::record::StoredRecordRef;
 use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
 use ottla_client::KafkaClient;
 use ottla_schemas::{Framed, SchemaRef};
@@ -41,8 +41,8 @@ struct LatestPass<'a> {
 }
 
 impl NewestRecord {
-    pub fn of(record: &ShownRecord<'_>) -> NewestRecord {
-        let ShownRecord { partition, offset, timestamp_ms, value, .. } = *record;
+    pub fn of(record: &StoredRecordRef<'_>) -> NewestRecord {
+        let StoredRecordRef { partition, offset, timestamp_ms, value, .. } = *record;
         NewestRecord { partition, offset, timestamp_ms, is_tombstone: value.is_none() }
     }
 
@@ -103,12 +103,12 @@ impl LatestPasses {
 }
 
 impl LatestPass<'_> {
-    fn note(&mut self, record: &ShownRecord<'_>) {
+    fn note(&mut self, record: &StoredRecordRef<'_>) {
         let Some(key) = record.key else { return };
         if self.passes.key_schemas.len() < 2 {
             self.passes
                 .key_schemas
-                .extend(Framed::parse(key, None).ok().filter(Framed::is_deliberate).map(|it| it.schema));
+                .extend(Framed::parse(key, None).ok().filter(Framed::is_unambiguous).map(|it| it.schema));
         }
         let hash = self.passes.hashers.each_ref().map(|hasher| hasher.hash_one(key));
         let found = NewestRecord::of(record);
@@ -151,7 +151,7 @@ mod tests {
                 let key = (offset % 1000).to_string();
                 let is_deleted = offset >= 2900;
                 let value = (!is_deleted).then_some(&b"v"[..]);
-                pass.note(&ShownRecord { offset, key: Some(key.as_bytes()), value, ..ShownRecord::default() });
+                pass.note(&StoredRecordRef { offset, key: Some(key.as_bytes()), value, ..StoredRecordRef::default() });
                 assert!(pass.newest.len() <= 50);
             }
             found.extend(pass.positions());

@@ -2,8 +2,8 @@
 
 use std::io::Write;
 
-use super::record::ShownRecord;
-use ottla_base::phrases::{counted, is_deceptive};
+use super::record::StoredRecordRef;
+use ottla_base::phrases::{counted, is_unsafe_char};
 use ottla_base::timestamps::timestamp_text;
 use ottla_schemas::json::java_double;
 
@@ -15,7 +15,7 @@ pub struct LineLayout {
     pub separator: String,
     pub(super) columns: Vec<PrintedColumn>,
     pub(super) line_end: String,
-    pub(super) between_headers: String,
+    pub(super) headers_separator: String,
     pub(super) null: String,
     pub(super) key_decoder: FieldDecoder,
     pub(super) value_decoder: FieldDecoder,
@@ -66,7 +66,7 @@ impl LineLayout {
             separator: "\t".into(),
             columns,
             line_end: "\n".into(),
-            between_headers: ",".into(),
+            headers_separator: ",".into(),
             null: "null".into(),
             key_decoder: FieldDecoder::Raw,
             value_decoder: FieldDecoder::Raw,
@@ -77,8 +77,8 @@ impl LineLayout {
     }
 
     /// Appends the line for a record. If a decoder fails, part of the line has already been appended.
-    pub(super) fn write(&self, out: &mut Vec<u8>, record: &ShownRecord<'_>) -> Result<(), String> {
-        let ShownRecord { partition, offset, timestamp_ms, .. } = *record;
+    pub(super) fn write(&self, out: &mut Vec<u8>, record: &StoredRecordRef<'_>) -> Result<(), String> {
+        let StoredRecordRef { partition, offset, timestamp_ms, .. } = *record;
         for (place, column) in self.columns.iter().enumerate() {
             match column {
                 PrintedColumn::Time if (0..=TIME_MAX_MS).contains(&timestamp_ms) => {
@@ -106,10 +106,10 @@ impl LineLayout {
         Ok(())
     }
 
-    fn write_headers(&self, out: &mut Vec<u8>, record: &ShownRecord<'_>, between: &str) -> Result<(), String> {
+    fn write_headers(&self, out: &mut Vec<u8>, record: &StoredRecordRef<'_>, between: &str) -> Result<(), String> {
         for (place, header) in record.headers.iter().enumerate() {
             if place > 0 {
-                out.extend_from_slice(self.between_headers.as_bytes());
+                out.extend_from_slice(self.headers_separator.as_bytes());
             }
             self.write_bytes(out, &header.key);
             out.extend_from_slice(between.as_bytes());
@@ -151,7 +151,7 @@ impl LineLayout {
         }
         for chunk in bytes.utf8_chunks() {
             for c in chunk.valid().chars() {
-                let is_kept = !is_deceptive(c) || (self.keeps_line_breaks && matches!(c, '\n' | '\t'));
+                let is_kept = !is_unsafe_char(c) || (self.keeps_line_breaks && matches!(c, '\n' | '\t'));
                 _ = if is_kept { write!(out, "{c}") } else { write!(out, "{}", c.escape_default()) };
             }
             _ = write!(out, "{}", chunk.invalid().escape_ascii());
@@ -160,7 +160,7 @@ impl LineLayout {
 }
 
 impl FieldDecoder {
-    pub(super) fn of_class(class: &str) -> Option<FieldDecoder> {
+    pub(super) fn from_class_name(class: &str) -> Option<FieldDecoder> {
         match class.strip_prefix("org.apache.kafka.common.serialization.")?.strip_suffix("Deserializer")? {
             "String" => Some(FieldDecoder::String),
             "Long" => Some(FieldDecoder::Integer(8)),

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::input_lines::LineRules;
-use super::json_line::{PartNote, parse_noted_line};
+use super::json_line::{PartEncodingHint, parse_line_with_hints};
 use super::kafka_lines::KafkaLineReader;
 use super::record::OutgoingRecord;
 use ottla_base::env::Env;
@@ -15,7 +15,7 @@ use ottla_records::due::DELIVER_AT;
 /// The format of an input.
 pub struct LineFormat {
     pub rules: LineRules,
-    pub meaning: LineMeaning,
+    pub meaning: LineContent,
     /// The partition of every record.
     pub partition: Option<PartitionIndex>,
     /// Headers that are appended to every record, after its own.
@@ -25,7 +25,7 @@ pub struct LineFormat {
 }
 
 /// What a line holds.
-pub enum LineMeaning {
+pub enum LineContent {
     /// A value, which is produced with this fixed key.
     Value(Option<Bytes>),
     /// A key, the separator and a value. The separator is not empty.
@@ -43,24 +43,24 @@ pub enum LineMeaning {
 
 impl LineFormat {
     /// Parses a line into a record. An error says what is wrong with the line.
-    pub(super) fn parse(&self, line: Bytes) -> Result<(OutgoingRecord, [PartNote; 2]), String> {
+    pub(super) fn parse(&self, line: Bytes) -> Result<(OutgoingRecord, [PartEncodingHint; 2]), String> {
         let mut notes = Default::default();
         let plain = |key, value| OutgoingRecord { key, value, ..OutgoingRecord::default() };
         let mut record = match &self.meaning {
-            LineMeaning::Value(key) => plain(key.clone(), Some(self.trimmed(line))),
-            LineMeaning::KeyAndValue { separator, empty_is_tombstone } => {
+            LineContent::Value(key) => plain(key.clone(), Some(self.trimmed(line))),
+            LineContent::KeyAndValue { separator, empty_is_tombstone } => {
                 let at = line.windows(separator.len()).position(|bytes| bytes == separator.as_bytes());
                 let at = at.ok_or_else(|| format!("key separator \"{}\" not found", printable(separator)))?;
                 let value = self.trimmed(line.slice(at + separator.len()..));
                 plain(Some(line.slice(..at)), Some(value).filter(|value| !(*empty_is_tombstone && value.is_empty())))
             }
-            LineMeaning::DeletedKey => plain(Some(self.trimmed(line)), None),
-            LineMeaning::Json { keeps_partition } => {
+            LineContent::DeletedKey => plain(Some(self.trimmed(line)), None),
+            LineContent::Json { keeps_partition } => {
                 let record;
-                (record, notes) = parse_noted_line(&line)?;
+                (record, notes) = parse_line_with_hints(&line)?;
                 OutgoingRecord { partition: record.partition.filter(|_| *keeps_partition), ..record }
             }
-            LineMeaning::Kafka(reader) => reader.parse(&String::from_utf8_lossy(&line))?,
+            LineContent::Kafka(reader) => reader.parse(&String::from_utf8_lossy(&line))?,
         };
         record.partition = self.partition.or(record.partition);
         record.headers.extend_from_slice(&self.headers);
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     fn parse(rules: LineRules, line: &'static [u8]) -> Result<(Option<Bytes>, Option<Bytes>), String> {
-        let meaning = LineMeaning::KeyAndValue { separator: "\t".into(), empty_is_tombstone: true };
+        let meaning = LineContent::KeyAndValue { separator: "\t".into(), empty_is_tombstone: true };
         let format = LineFormat { rules, meaning, partition: None, headers: Vec::new(), delay: None };
         format.parse(line.into()).map(|(record, _)| (record.key, record.value))
     }

@@ -10,10 +10,10 @@ use super::latest::NewestRecord;
 use super::partitioner::Partitioner;
 use super::position::LogPosition;
 use super::ranges::{RangePlan, RangeStart, StoredRanges, read_all};
-use super::record::ShownRecord;
+use super::record::StoredRecordRef;
 use super::schema_loader::LoadedSchema;
 use ottla_base::ids::{Offset, PartitionIndex};
-use ottla_client::{KafkaClient, PartitionName, Visible};
+use ottla_client::{IsolationLevel, KafkaClient, PartitionName};
 use ottla_schemas::json::Json;
 use ottla_schemas::{Framed, SchemaType};
 
@@ -62,14 +62,14 @@ impl KeyLookup {
             searches_all || !key.json.0.is_empty() || Partitioner::ALL.iter().any(chooses)
         };
         let (mut searched, others): (Vec<_>, Vec<_>) = (0..partition_count).partition(is_likely);
-        let mut plan = RangePlan::stored(topic, &searched, Visible::Committed);
+        let mut plan = RangePlan::stored(topic, &searched, IsolationLevel::Committed);
         let mut newest = search(client, &plan, key, None, warn).await?;
         if newest.is_none_or(|record| record.is_tombstone) && !others.is_empty() {
-            plan = RangePlan::stored(topic, &others, Visible::Committed);
+            plan = RangePlan::stored(topic, &others, IsolationLevel::Committed);
             newest = search(client, &plan, key, newest, warn).await?;
             searched = (0..partition_count).collect();
         }
-        RangePlan::stored(topic, &searched, Visible::Committed).warn_of_hidden(client, warn).await?;
+        RangePlan::stored(topic, &searched, IsolationLevel::Committed).warn_of_hidden(client, warn).await?;
         Ok(KeyLookup {
             position: newest.map(|record| (record.partition, record.offset)),
             is_tombstone: newest.is_some_and(|record| record.is_tombstone),
@@ -80,7 +80,7 @@ impl KeyLookup {
 }
 
 impl KeyForms {
-    fn matches(&self, record: &ShownRecord<'_>) -> bool {
+    fn matches(&self, record: &StoredRecordRef<'_>) -> bool {
         let has_header = || record.schema_header(KeyOrValue::Key).is_some();
         record.key.is_some_and(|key| self.stored.contains(key) || self.with_header.contains(key) && has_header())
             || self.json.matches(record)
@@ -108,16 +108,16 @@ impl JsonKeys {
         if self.0.is_empty() {
             return Ok(found);
         }
-        let plan = RangePlan::stored(topic, &[], Visible::Everything);
+        let plan = RangePlan::stored(topic, &[], IsolationLevel::Everything);
         let reader = plan.reader_of(client, &plan.stored_ranges(client).await?);
-        let keep = |_: &PartitionName, record: &ShownRecord<'_>| {
+        let keep = |_: &PartitionName, record: &StoredRecordRef<'_>| {
             found.extend(record.key.filter(|_| self.matches(record)).map(<[u8]>::to_vec));
         };
         read_all(reader, warn, keep).await?;
         Ok(found)
     }
 
-    fn matches(&self, record: &ShownRecord<'_>) -> bool {
+    fn matches(&self, record: &StoredRecordRef<'_>) -> bool {
         let text = || {
             let framed = Framed::parse(record.key?, record.schema_header(KeyOrValue::Key)).ok()?;
             canonical(str::from_utf8(framed.open(SchemaType::Json).ok()?.1).ok()?)
@@ -153,7 +153,7 @@ async fn search(
 ) -> Result<Option<NewestRecord>, String> {
     let last_matches = async |ranges: &StoredRanges| {
         let mut last = BTreeMap::new();
-        let keep = |_: &PartitionName, record: &ShownRecord<'_>| {
+        let keep = |_: &PartitionName, record: &StoredRecordRef<'_>| {
             if key.matches(record) {
                 last.insert(record.partition, NewestRecord::of(record));
             }

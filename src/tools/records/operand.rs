@@ -7,7 +7,7 @@ use std::cmp::Ordering;
 use std::fmt;
 
 use super::scalar::{NANOS_PER_MS, TypedValue, period_end_nanos, starts_with_year, time_nanos};
-use crate::quantities::{parse_count, parse_span_ms};
+use crate::quantities::{parse_count, parse_duration_ms};
 use ottla_base::ids::WallMillis;
 
 const NUMBER_EXAMPLES: &str = "a number such as 99.50 or 1,000";
@@ -102,7 +102,7 @@ impl Operand {
 
     /// How the value is ordered relative to the operand.
     pub(super) fn order(&self, value: ComparedValue<'_>) -> Result<Ordering, TypeMismatch> {
-        if self.is_spelled(value.bytes) {
+        if self.matches_text(value.bytes) {
             return Ok(Ordering::Equal);
         }
         let text = str::from_utf8(value.bytes).unwrap_or_default();
@@ -119,13 +119,13 @@ impl Operand {
             };
             is_text.then(|| value.bytes.cmp(self.text.as_bytes()))
         };
-        self.order_by_meaning(text, &meaning).or_else(as_text).ok_or_else(|| self.mismatch(value, &meaning))
+        self.compare_typed(text, &meaning).or_else(as_text).ok_or_else(|| self.mismatch(value, &meaning))
     }
 
     pub(super) fn equals(&self, value: ComparedValue<'_>) -> Result<bool, TypeMismatch> {
         // Python prints True and False.
         let is_boolean = matches!(value.bytes, b"true" | b"false");
-        if self.is_spelled(value.bytes) || is_boolean && value.bytes.eq_ignore_ascii_case(self.typed.as_bytes()) {
+        if self.matches_text(value.bytes) || is_boolean && value.bytes.eq_ignore_ascii_case(self.typed.as_bytes()) {
             return Ok(true);
         }
         let is_literal = ["null", "true", "false", ""].contains(&&*self.text);
@@ -150,18 +150,18 @@ impl Operand {
             (TypedValue::Number(_), TypedValue::Text) if self.check_ordered().is_ok() => return Ok(false),
             _ => {}
         }
-        self.order_by_meaning(text, &meaning).map(Ordering::is_eq).ok_or_else(|| self.mismatch(value, &meaning))
+        self.compare_typed(text, &meaning).map(Ordering::is_eq).ok_or_else(|| self.mismatch(value, &meaning))
     }
 
     fn is_quoted(&self) -> bool {
         self.typed.len() != self.text.len()
     }
 
-    fn is_spelled(&self, bytes: &[u8]) -> bool {
+    fn matches_text(&self, bytes: &[u8]) -> bool {
         bytes == self.text.as_bytes() || bytes == self.typed.as_bytes()
     }
 
-    fn order_by_meaning(&self, text: &str, meaning: &TypedValue) -> Option<Ordering> {
+    fn compare_typed(&self, text: &str, meaning: &TypedValue) -> Option<Ordering> {
         let order_time = |time: i128, start: i128| time.cmp(&time.min(self.period_end.unwrap_or(start)).max(start));
         match (meaning, &self.meaning) {
             (TypedValue::Number(value), TypedValue::Number(bound)) => Some(value.compare(bound)),
@@ -215,11 +215,11 @@ impl fmt::Display for TypeMismatch {
 fn relative_time(text: &str, now_ms: WallMillis) -> Option<WallMillis> {
     let text = text.trim();
     match text.split_at_checked(1)? {
-        ("-", span) => now_ms.checked_sub(parse_span_ms(span)?),
-        ("+", span) => now_ms.checked_add(parse_span_ms(span)?),
+        ("-", span) => now_ms.checked_sub(parse_duration_ms(span)?),
+        ("+", span) => now_ms.checked_add(parse_duration_ms(span)?),
         ("@", ms) => parse_count(ms),
         _ if text == "now" => Some(now_ms),
-        _ => now_ms.checked_sub(parse_span_ms(text.strip_suffix(" ago")?)?),
+        _ => now_ms.checked_sub(parse_duration_ms(text.strip_suffix(" ago")?)?),
     }
 }
 

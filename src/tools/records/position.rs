@@ -1,6 +1,6 @@
 //! A position in a partition, as users specify it. Pure.
 
-use crate::quantities::{parse_count, parse_span_ms, parse_time};
+use crate::quantities::{parse_count, parse_duration_ms, parse_time};
 use ottla_base::ids::{Offset, WallMillis};
 
 /// Where a range of records begins or ends.
@@ -24,7 +24,7 @@ impl LogPosition {
             _ => parse_count(text).map(LogPosition::Offset),
         };
         let time = || match text.split_at_checked(1)? {
-            ("-", span) => Some(now_ms.saturating_sub(parse_span_ms(span)?).max(0)),
+            ("-", span) => Some(now_ms.saturating_sub(parse_duration_ms(span)?).max(0)),
             ("@", ms) => parse_count(ms),
             _ => parse_time(text),
         };

@@ -8,11 +8,11 @@ use super::input_lines::InputLines;
 use super::line_format::LineFormat;
 use ottla_base::ids::{PartitionIndex, WallMillis};
 
-const PIECE_BYTES: usize = 64 << 10;
+const READ_CHUNK_BYTES: usize = 64 << 10;
 
 /// What the records of an input require of their topic. Each value comes with the number of its line.
 #[derive(Default)]
-pub(crate) struct InputSurvey {
+pub(crate) struct InputRequirements {
     pub records: u64,
     /// The oldest timestamp among the records that have one.
     pub oldest: Option<(WallMillis, u64)>,
@@ -23,15 +23,15 @@ pub(crate) struct InputSurvey {
 pub(crate) type RecordCheck<'a> = &'a dyn Fn(&OutgoingRecord) -> Result<(), String>;
 
 /// Surveys all lines of an input. An error names the line. Without `check`, the records are only parsed and counted.
-pub(crate) async fn survey_lines(
+pub(crate) async fn scan_lines(
     format: &LineFormat,
     mut encoder: Option<RecordEncoder>,
     check: Option<RecordCheck<'_>>,
     mut input: impl Read,
-) -> Result<InputSurvey, String> {
-    let mut survey = InputSurvey::default();
+) -> Result<InputRequirements, String> {
+    let mut survey = InputRequirements::default();
     let mut lines = InputLines::new(format.rules);
-    let mut piece = vec![0; PIECE_BYTES];
+    let mut piece = vec![0; READ_CHUNK_BYTES];
     loop {
         let length = input.read(&mut piece).map_err(|why| why.to_string())?;
         lines.feed(&piece[..length]);

@@ -10,7 +10,7 @@ use super::filter::KeyOrValue;
 use super::json_line::write_viewed_line;
 use super::json_text::readable;
 use super::layout::LineLayout;
-use super::record::ShownRecord;
+use super::record::StoredRecordRef;
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_schemas::{Framed, JsonStyle, SchemaRef};
 
@@ -78,7 +78,7 @@ impl RecordPrinter {
     }
 
     /// From now on, a record that a deserializer cannot read is reported and skipped instead of causing a failure.
-    pub fn pass_over_undecodable(&mut self, report: fn(&str)) {
+    pub fn skip_undecodable(&mut self, report: fn(&str)) {
         self.on_undecodable = Some(report);
     }
 
@@ -86,12 +86,12 @@ impl RecordPrinter {
         self.written
     }
 
-    pub(super) fn has_enough(&self) -> bool {
+    pub(super) fn is_limit_reached(&self) -> bool {
         (self.written + self.buffered).saturating_sub(self.unmatched) >= self.records_max
     }
 
     /// Prints a record. It is not guaranteed to be written until [`RecordPrinter::flush`].
-    pub(super) fn print(&mut self, record: &ShownRecord<'_>) -> ControlFlow<PrintEnd> {
+    pub(super) fn print(&mut self, record: &StoredRecordRef<'_>) -> ControlFlow<PrintEnd> {
         let before = self.buffer.len();
         let place = |why: String| format!("{}-{}, offset {}: {why}", record.topic, record.partition, record.offset);
         match self.accept(record) {
@@ -109,7 +109,7 @@ impl RecordPrinter {
         if self.buffer.len() >= BUFFER_BYTES {
             self.flush()?;
         }
-        if self.has_enough() { ControlFlow::Break(PrintEnd::Enough) } else { ControlFlow::Continue(()) }
+        if self.is_limit_reached() { ControlFlow::Break(PrintEnd::Enough) } else { ControlFlow::Continue(()) }
     }
 
     pub(super) fn flush(&mut self) -> ControlFlow<PrintEnd> {
@@ -124,7 +124,7 @@ impl RecordPrinter {
         ControlFlow::Continue(())
     }
 
-    fn accept(&mut self, record: &ShownRecord<'_>) -> Result<bool, String> {
+    fn accept(&mut self, record: &StoredRecordRef<'_>) -> Result<bool, String> {
         if let Some((positions, seen)) = &mut self.selection {
             if positions.binary_search(&(record.partition, record.offset)).is_err() {
                 return Ok(false);
@@ -134,7 +134,7 @@ impl RecordPrinter {
         self.view.as_mut().map_or(Ok(true), |view| view.accept(record))
     }
 
-    fn write(&mut self, record: &ShownRecord<'_>) -> Result<(), String> {
+    fn write(&mut self, record: &StoredRecordRef<'_>) -> Result<(), String> {
         if let Some(hint) = self.on_serialized.take_if(|_| has_schema_id(record)) {
             hint("these records seem to be serialized with a schema; add --decode to print them as JSON");
         }
@@ -147,7 +147,7 @@ impl RecordPrinter {
             PrintFormat::Csv(layout) => {
                 let decoded = |part| self.view.as_ref().map_or(record.part(part), |view| view.bytes(record, part));
                 let [key, value] = KeyOrValue::BOTH.map(decoded);
-                layout.write(&mut self.buffer, &ShownRecord { key, value, ..*record });
+                layout.write(&mut self.buffer, &StoredRecordRef { key, value, ..*record });
                 return Ok(());
             }
         };
@@ -177,7 +177,7 @@ impl RecordPrinter {
             true => view.bytes(record, part).or(null.as_deref().map(str::as_bytes)).map(Cow::Borrowed),
             false => record.part(part).map(Cow::Borrowed),
         });
-        layout.write(&mut self.buffer, &ShownRecord { key: key.as_deref(), value: value.as_deref(), ..*record })
+        layout.write(&mut self.buffer, &StoredRecordRef { key: key.as_deref(), value: value.as_deref(), ..*record })
     }
 
     fn write_buffer(&mut self) -> io::Result<()> {
@@ -186,11 +186,11 @@ impl RecordPrinter {
     }
 }
 
-fn has_schema_id(record: &ShownRecord<'_>) -> bool {
+fn has_schema_id(record: &StoredRecordRef<'_>) -> bool {
     KeyOrValue::BOTH.into_iter().any(|part| {
         let framed = record.part(part).and_then(|data| Framed::parse(data, record.schema_header(part)).ok());
         let is_likely = |schema| part == KeyOrValue::Value && matches!(schema, SchemaRef::Id(1..=LIKELY_SCHEMA_ID_MAX));
-        framed.is_some_and(|framed| framed.is_deliberate() || is_likely(framed.schema))
+        framed.is_some_and(|framed| framed.is_unambiguous() || is_likely(framed.schema))
     })
 }
 

@@ -21,11 +21,11 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_base::phrases::{counted, grouped};
 use ottla_client::{
-    ClientError, ConfigResource, Destination, KafkaClient, ProducerNumbering, Refusal, RetryPolicy, check_auto_created,
-    is_fault_of_records, is_retriable, text,
+    ClientError, ConfigResource, Destination, KafkaClient, ProducerSequencer, Refusal, RetryPolicy, check_auto_created,
+    is_record_error, is_retriable, text,
 };
 use ottla_records::batch::rebuild;
-use ottla_records::{BatchBuilder, BatchError, BatchHeader, Codec, RecordChoice, visit_records};
+use ottla_records::{BatchBuilder, BatchError, BatchHeader, BatchRecordSelection, Codec, visit_records};
 use ottla_security::acl::Operation;
 
 /// A batch is smaller than this and than the topic's limit, unless it has only one record.
@@ -54,16 +54,16 @@ pub struct TopicProducer {
     /// The next round: for each partition the batch, and the line of each record.
     open: BTreeMap<PartitionIndex, (BatchBuilder, Vec<u64>)>,
     open_bytes: usize,
-    numbering: ProducerNumbering,
+    numbering: ProducerSequencer,
     in_flight: Option<JoinHandle<ProducerRound>>,
     stored: u64,
     last_stored: Option<(PartitionIndex, Offset)>,
     failure: Option<ProduceFailure>,
-    on_refusal: Option<RefusalReport>,
+    on_refusal: Option<RefusalCallback>,
 }
 
 /// A callback that receives the line number of a record that the broker rejected, and the reason.
-pub type RefusalReport = fn(u64, &str);
+pub type RefusalCallback = fn(u64, &str);
 
 /// The first record that was not acknowledged.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -86,22 +86,22 @@ struct LinesBatch {
 /// One round of batches, and its outcome.
 #[derive(Default)]
 struct ProducerRound {
-    numbering: ProducerNumbering,
+    numbering: ProducerSequencer,
     stored_lines: Vec<u64>,
     last_stored: Option<(PartitionIndex, Offset)>,
     /// The size of the smallest batch of several records that was too large.
-    refused_bytes: Option<usize>,
+    rejected_bytes: Option<usize>,
     /// The first line that failed, and why.
     failed: Option<(u64, String)>,
     in_doubt: u64,
-    on_refusal: Option<RefusalReport>,
+    on_refusal: Option<RefusalCallback>,
 }
 
 impl TopicProducer {
     /// Creates a producer. Looking up the topic auto-creates it if the broker allows that. Fails with the topic's name
     /// if it does not exist.
     pub async fn open(client: &KafkaClient, topic: &str, codec: Codec) -> Result<TopicProducer, String> {
-        let found = created_topic(client, topic).await?.ok_or_else(|| {
+        let found = fetch_or_create_topic(client, topic).await?.ok_or_else(|| {
             format!("topic {topic} does not exist and was not auto-created; create it with `ottla topics create`")
         })?;
         let limit_bytes = batch_limit(client, topic, &found).await.unwrap_or(BATCH_BYTES_MAX).min(BATCH_BYTES_MAX);
@@ -119,7 +119,7 @@ impl TopicProducer {
             batch_bytes_max: limit_bytes - limit_bytes / 16,
             open: BTreeMap::new(),
             open_bytes: 0,
-            numbering: ProducerNumbering::default(),
+            numbering: ProducerSequencer::default(),
             in_flight: None,
             stored: 0,
             last_stored: None,
@@ -130,16 +130,16 @@ impl TopicProducer {
 
     /// From now on, a record that is rejected for its size or content is reported and skipped instead of causing a
     /// failure.
-    pub fn pass_over_refused(&mut self, report: RefusalReport) {
+    pub fn skip_rejected(&mut self, report: RefusalCallback) {
         self.on_refusal = Some(report);
     }
 
     /// From now on, records go to the partitions in turn, whatever their keys, as with Kafka's `RoundRobinPartitioner`.
-    pub fn place_round_robin(&mut self) {
+    pub fn use_round_robin(&mut self) {
         (self.is_round_robin, self.sticky) = (true, (self.partitions() - 1, 0));
     }
 
-    pub fn place_keys_by(&mut self, partitioner: Partitioner) {
+    pub fn set_partitioner(&mut self, partitioner: Partitioner) {
         self.partitioner = partitioner;
     }
 
@@ -264,7 +264,7 @@ impl TopicProducer {
             self.numbering = round.numbering;
             self.stored += round.stored_lines.len() as u64;
             self.last_stored = round.last_stored.or(self.last_stored);
-            self.batch_bytes_max = self.batch_bytes_max.min(round.refused_bytes.map_or(usize::MAX, |bytes| bytes / 2));
+            self.batch_bytes_max = self.batch_bytes_max.min(round.rejected_bytes.map_or(usize::MAX, |bytes| bytes / 2));
             self.failure = round.failed.map(|(line, why)| {
                 let stored_later = round.stored_lines.iter().filter(|stored| **stored > line).count() as u64;
                 ProduceFailure { line, why, stored_later, in_doubt: round.in_doubt }
@@ -326,12 +326,12 @@ impl ProducerRound {
 
     fn refused(&mut self, batch: LinesBatch, error: &ClientError, was_sent: bool, queue: &mut VecDeque<LinesBatch>) {
         let is_too_large = matches!(error.code(), ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge);
-        if is_fault_of_records(error.code())
+        if is_record_error(error.code())
             && batch.lines.len() > 1
-            && let Ok([first, second]) = batch.halves()
+            && let Ok([first, second]) = batch.split_in_half()
         {
             if is_too_large {
-                self.refused_bytes = Some(self.refused_bytes.unwrap_or(usize::MAX).min(batch.bytes.len()));
+                self.rejected_bytes = Some(self.rejected_bytes.unwrap_or(usize::MAX).min(batch.bytes.len()));
             }
             queue.push_front(second);
             return queue.push_front(first);
@@ -346,7 +346,7 @@ impl ProducerRound {
             why = format!("{why}: the record size ({bytes}) exceeds the topic's max.message.bytes");
         }
         match self.on_refusal {
-            Some(report) if is_fault_of_records(error.code()) => report(line, &why),
+            Some(report) if is_record_error(error.code()) => report(line, &why),
             _ if self.failed.as_ref().is_some_and(|(first, _)| *first < line) => {}
             _ => self.failed = Some((line, why)),
         }
@@ -368,27 +368,30 @@ impl LinesBatch {
     }
 
     /// Splits a batch of at least two records in half.
-    fn halves(&self) -> Result<[LinesBatch; 2], BatchError> {
+    fn split_in_half(&self) -> Result<[LinesBatch; 2], BatchError> {
         let header = BatchHeader::parse(&self.bytes)?;
         let codec = header.codec()?;
         let middle = self.lines.len() / 2;
         let mut batches = [(); 2].map(|()| BatchBuilder::new(header.base_timestamp));
-        visit_records(&self.bytes, &RecordChoice::since(0), |record| {
+        visit_records(&self.bytes, &BatchRecordSelection::since(0), |record| {
             let batch = &mut batches[usize::from(record.offset_delta as usize >= middle)];
             batch.push(record.timestamp(&header), record.key.as_deref(), record.value.as_deref(), &record.headers);
             ControlFlow::<()>::Continue(())
         })?;
         let [first, second] = batches;
         let lines = self.lines.split_at(middle);
-        let mut halves = [LinesBatch::new(first, lines.0.to_vec()), LinesBatch::new(second, lines.1.to_vec())];
-        halves.iter_mut().for_each(|half| half.compress(codec));
-        Ok(halves)
+        let mut split_in_half = [LinesBatch::new(first, lines.0.to_vec()), LinesBatch::new(second, lines.1.to_vec())];
+        split_in_half.iter_mut().for_each(|half| half.compress(codec));
+        Ok(split_in_half)
     }
 }
 
 /// Fetches a topic's metadata, which auto-creates the topic if the broker allows that. `None` if it still does not
 /// exist.
-pub async fn created_topic(client: &KafkaClient, topic: &str) -> Result<Option<MetadataResponseTopic>, ClientError> {
+pub async fn fetch_or_create_topic(
+    client: &KafkaClient,
+    topic: &str,
+) -> Result<Option<MetadataResponseTopic>, ClientError> {
     let requested = MetadataRequestTopic::default().with_name(Some(text(topic).into()));
     let request = MetadataRequest::default().with_topics(Some(vec![requested])).with_allow_auto_topic_creation(true);
     let request = request.with_include_topic_authorized_operations(true);

@@ -10,18 +10,18 @@ use tokio::sync::mpsc;
 use super::encoding::RecordEncoder;
 use super::input_checks::InputChecks;
 use super::input_lines::InputLines;
-use super::line_format::{LineFormat, LineMeaning};
+use super::line_format::{LineContent, LineFormat};
 use super::producer::{ProduceFailure, TopicProducer};
 use super::stop::StopRequest;
 use ottla_base::env::Env;
 use ottla_base::phrases::counted;
 
 /// The read-ahead limits: the number of chunks, and the maximum size of each.
-const PIECES_MAX: usize = 64;
-const PIECE_BYTES: usize = 64 << 10;
+const READ_CHUNKS_MAX: usize = 64;
+const READ_CHUNK_BYTES: usize = 64 << 10;
 
 /// The steps that a line passes through before it reaches the producer.
-pub struct LineHandling {
+pub struct LinePipeline {
     pub format: LineFormat,
     pub encoder: Option<RecordEncoder>,
     pub checks: Option<InputChecks>,
@@ -31,11 +31,11 @@ pub struct LineHandling {
 pub async fn produce_lines(
     env: &Env,
     producer: &mut TopicProducer,
-    handling: LineHandling,
+    handling: LinePipeline,
     input: Box<dyn Read + Send>,
     stop: &StopRequest,
 ) -> Result<(), String> {
-    let (sender, pieces) = mpsc::channel(PIECES_MAX);
+    let (sender, pieces) = mpsc::channel(READ_CHUNKS_MAX);
     env.thread("input", move || read_ahead(input, &sender))
         .map_err(|error| format!("cannot read the input: {error}"))?;
     let pushed = push_lines(producer, handling, pieces, stop).await;
@@ -45,7 +45,7 @@ pub async fn produce_lines(
 
 async fn push_lines(
     producer: &mut TopicProducer,
-    LineHandling { format, mut encoder, mut checks }: LineHandling,
+    LinePipeline { format, mut encoder, mut checks }: LinePipeline,
     mut pieces: mpsc::Receiver<io::Result<Vec<u8>>>,
     stop: &StopRequest,
 ) -> Result<(), ProduceFailure> {
@@ -55,7 +55,7 @@ async fn push_lines(
         if pieces.is_empty() {
             producer.flush().await?;
         }
-        let piece = match stop.unless_made(pieces.recv()).await {
+        let piece = match stop.unless_requested(pieces.recv()).await {
             Some(Some(Ok(piece))) => piece,
             Some(Some(Err(error))) => return Err(at(lines.number() + 1, format!("cannot read the input: {error}"))),
             Some(None) | None => return Err(at(lines.number() + 1, "interrupted".into())),
@@ -77,7 +77,7 @@ async fn push_lines(
                 None => {}
             }
             if let Some(partition) = record.partition.filter(|partition| *partition >= producer.partitions())
-                && matches!(format.meaning, LineMeaning::Json { .. })
+                && matches!(format.meaning, LineContent::Json { .. })
             {
                 let has = counted(producer.partitions(), "partition");
                 let why = format!("partition {partition} does not exist: the topic has {has}");
@@ -101,7 +101,7 @@ async fn push_lines(
 
 /// Reads the input in chunks. The last one sent is empty, or an error.
 fn read_ahead(mut input: Box<dyn Read + Send>, pieces: &mpsc::Sender<io::Result<Vec<u8>>>) {
-    let mut buffer = vec![0; PIECE_BYTES];
+    let mut buffer = vec![0; READ_CHUNK_BYTES];
     loop {
         let piece = match input.read(&mut buffer) {
             Err(error) if error.kind() == ErrorKind::Interrupted => continue,

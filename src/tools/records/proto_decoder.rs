@@ -4,7 +4,7 @@
 
 use ottla_schemas::json::Json;
 use ottla_schemas::{
-    JsonStyle, ParsedSchema, RecordCodec, Referenced, SchemaError, SchemaType, Strictness, WorkBudget,
+    JsonStyle, ParsedSchema, RecordCodec, ReferencedSchema, SchemaError, SchemaType, Strictness, WorkBudget,
 };
 
 /// One message type of a schema. Creating it needs a stack of [`ottla_schemas::STACK_BYTES`].
@@ -40,9 +40,9 @@ impl BareProtoDecoder {
     }
 
     /// Creates a decoder from the text of a `.proto` file and the files that it imports.
-    pub fn of_file(
+    pub fn from_proto_file(
         text: &str,
-        imports: &[Referenced<'_>],
+        imports: &[ReferencedSchema<'_>],
         message: Option<&str>,
     ) -> Result<BareProtoDecoder, SchemaError> {
         let budget = &mut WorkBudget::new(WorkBudget::STEPS_DEFAULT);
@@ -83,7 +83,7 @@ mod tests {
 
     fn decode(message: Option<&str>, data: &[u8]) -> Result<String, SchemaError> {
         let mut json = String::new();
-        let decoder = BareProtoDecoder::of_file(FILE, &[], message)?;
+        let decoder = BareProtoDecoder::from_proto_file(FILE, &[], message)?;
         decoder.decode(JsonStyle::Readable, data, &mut json, &mut WorkBudget::new(1000))?;
         Ok(json)
     }

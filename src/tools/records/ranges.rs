@@ -4,28 +4,30 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::{ControlFlow, Range};
 
 use super::position::LogPosition;
-use super::record::ShownRecord;
+use super::record::StoredRecordRef;
 use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
 use ottla_base::phrases::counted;
-use ottla_client::{KafkaClient, PartitionName, ReadRange, ReaderChanges, TopicInterest, TopicReader, Visible};
+use ottla_client::{
+    IsolationLevel, KafkaClient, PartitionName, ReadRange, TopicReader, TopicReaderEvent, TopicSubscription,
+};
 
 /// The special ListOffsets timestamps for the start and the end of a log.
 const START: WallMillis = -2;
 const END: WallMillis = -1;
 
 pub type StoredRanges = BTreeMap<PartitionName, Range<Offset>>;
-type RangeMarks = BTreeMap<PartitionName, Offset>;
+type RangeBoundaries = BTreeMap<PartitionName, Offset>;
 
 /// What a consumer without a group reads.
 #[derive(Clone)]
 pub struct RangePlan {
-    pub topics: TopicInterest,
+    pub topics: TopicSubscription,
     /// If empty, all partitions are read. Without `until`, that includes partitions that are added later.
     pub partitions: Vec<PartitionIndex>,
     pub from: RangeStart,
     /// The first record that is not read, capped at the current end. With `None`, the reader waits for new records.
     pub until: Option<LogPosition>,
-    pub visible: Visible,
+    pub visible: IsolationLevel,
 }
 
 /// Where the range of each partition begins.
@@ -39,9 +41,9 @@ pub enum RangeStart {
 
 impl RangePlan {
     /// All stored records of these partitions, or of the whole topic if `partitions` is empty.
-    pub(super) fn stored(topic: &str, partitions: &[PartitionIndex], visible: Visible) -> RangePlan {
+    pub(super) fn stored(topic: &str, partitions: &[PartitionIndex], visible: IsolationLevel) -> RangePlan {
         RangePlan {
-            topics: TopicInterest::Listed([topic.to_owned()].into()),
+            topics: TopicSubscription::Listed([topic.to_owned()].into()),
             partitions: partitions.to_vec(),
             from: RangeStart::At(LogPosition::Start),
             until: Some(LogPosition::End),
@@ -88,12 +90,12 @@ impl RangePlan {
 
     /// Warns if an open transaction hides records from a plan that reads committed records to the end.
     pub(super) async fn warn_of_hidden(&self, client: &KafkaClient, warn: fn(&str)) -> Result<(), String> {
-        if !matches!(self.visible, Visible::Committed) || self.until != Some(LogPosition::End) {
+        if !matches!(self.visible, IsolationLevel::Committed) || self.until != Some(LogPosition::End) {
             return Ok(());
         }
         // The high watermarks are read first, so that records written between the two requests raise no warning.
         let names = self.partition_names(client).await?;
-        let all = RangePlan { visible: Visible::Everything, ..self.clone() };
+        let all = RangePlan { visible: IsolationLevel::Everything, ..self.clone() };
         let ends = all.offsets_at(client, names.iter(), END).await?;
         let stable = self.offsets_at(client, ends.keys(), END).await?;
         let mut hidden = stable.iter().filter(|(name, offset)| **offset < ends[*name]);
@@ -145,8 +147,8 @@ impl RangePlan {
         &self,
         client: &KafkaClient,
         position: LogPosition,
-        ends: &RangeMarks,
-    ) -> Result<RangeMarks, String> {
+        ends: &RangeBoundaries,
+    ) -> Result<RangeBoundaries, String> {
         let all = |offset: Offset| ends.iter().map(|(name, end)| (name.clone(), offset.min(*end))).collect();
         match position {
             LogPosition::Start => Ok(all(0)),
@@ -162,7 +164,12 @@ impl RangePlan {
 
     /// The offset of the record that is `count` records before each end. Markers, aborted records and compaction
     /// leave offsets without a record, so the records are counted, in windows that double.
-    async fn count_back(&self, client: &KafkaClient, count: u64, ends: &RangeMarks) -> Result<RangeMarks, String> {
+    async fn count_back(
+        &self,
+        client: &KafkaClient,
+        count: u64,
+        ends: &RangeBoundaries,
+    ) -> Result<RangeBoundaries, String> {
         let floors = self.offsets_at(client, ends.keys(), START).await?;
         let mut starts = ends.clone();
         let mut missing: BTreeMap<_, _> = ends.keys().map(|name| (name.clone(), count)).collect();
@@ -176,7 +183,7 @@ impl RangePlan {
             let ranges: BTreeMap<_, _> = missing.keys().map(|it| (it.clone(), range(starts[it], floors[it]))).collect();
             let mut found = BTreeMap::<_, VecDeque<Offset>>::new();
             let reader = TopicReader::new(client, self.visible, ranges.clone(), None);
-            let keep = |source: &PartitionName, record: &ShownRecord<'_>| {
+            let keep = |source: &PartitionName, record: &StoredRecordRef<'_>| {
                 let last = found.entry(source.clone()).or_default();
                 last.push_back(record.offset);
                 last.drain(..usize::from(last.len() as u64 > missing[source]));
@@ -196,7 +203,7 @@ impl RangePlan {
         client: &KafkaClient,
         names: impl Iterator<Item = &PartitionName>,
         time: WallMillis,
-    ) -> Result<RangeMarks, String> {
+    ) -> Result<RangeBoundaries, String> {
         let found = client.offsets_at(&names.map(|name| (name.clone(), time)).collect(), self.visible).await;
         found.into_iter().map(|(name, offset)| Ok((name, offset?))).collect()
     }
@@ -206,15 +213,18 @@ impl RangePlan {
 pub(super) async fn read_all(
     mut reader: TopicReader,
     warn: fn(&str),
-    mut visit: impl FnMut(&PartitionName, &ShownRecord<'_>),
+    mut visit: impl FnMut(&PartitionName, &StoredRecordRef<'_>),
 ) -> Result<(), String> {
     while let Some(changes) = reader.news().await? {
         match changes {
-            ReaderChanges::Warning(sentence) => warn(&sentence),
-            ReaderChanges::Records(runs) => {
+            TopicReaderEvent::Warning(sentence) => warn(&sentence),
+            TopicReaderEvent::Records(runs) => {
                 for run in runs {
                     run.visit(|batch, record| {
-                        visit(&run.source, &ShownRecord::new(&run.source.topic, run.source.partition, batch, record));
+                        visit(
+                            &run.source,
+                            &StoredRecordRef::new(&run.source.topic, run.source.partition, batch, record),
+                        );
                         ControlFlow::<()>::Continue(())
                     })?;
                 }

@@ -23,7 +23,7 @@ pub struct OutgoingRecord {
 
 /// A borrowed view of a stored record, with its position.
 #[derive(Clone, Copy, Default, Debug)]
-pub struct ShownRecord<'a> {
+pub struct StoredRecordRef<'a> {
     pub topic: &'a str,
     pub partition: PartitionIndex,
     pub offset: Offset,
@@ -35,7 +35,7 @@ pub struct ShownRecord<'a> {
     pub headers: &'a [Header],
 }
 
-impl<'a> ShownRecord<'a> {
+impl<'a> StoredRecordRef<'a> {
     pub(super) fn part(&self, part: KeyOrValue) -> Option<&'a [u8]> {
         if part == KeyOrValue::Key { self.key } else { self.value }
     }
@@ -46,8 +46,13 @@ impl<'a> ShownRecord<'a> {
     }
 
     /// A record of a batch.
-    pub fn new(topic: &'a str, partition: PartitionIndex, batch: &BatchHeader, record: &'a Record) -> ShownRecord<'a> {
-        ShownRecord {
+    pub fn new(
+        topic: &'a str,
+        partition: PartitionIndex,
+        batch: &BatchHeader,
+        record: &'a Record,
+    ) -> StoredRecordRef<'a> {
+        StoredRecordRef {
             topic,
             partition,
             offset: record.offset(batch),
@@ -60,9 +65,9 @@ impl<'a> ShownRecord<'a> {
     }
 }
 
-impl<'a> From<&'a ConsumedRecord> for ShownRecord<'a> {
-    fn from(record: &'a ConsumedRecord) -> ShownRecord<'a> {
-        ShownRecord {
+impl<'a> From<&'a ConsumedRecord> for StoredRecordRef<'a> {
+    fn from(record: &'a ConsumedRecord) -> StoredRecordRef<'a> {
+        StoredRecordRef {
             topic: &record.source.topic,
             partition: record.source.partition,
             offset: record.offset,

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use super::filter::KeyOrValue;
-use crate::remote_registry::{RemoteFailure, RemoteRegistry};
+use crate::remote_registry::{RemoteRegistry, RemoteRegistryError};
 use ottla_schemas::json::Json;
 use ottla_schemas::{
-    Framed, JsonStyle, ParsedSchema, RecordCodec, Referenced, SchemaError, SchemaRef, SchemaType, Strictness,
+    Framed, JsonStyle, ParsedSchema, RecordCodec, ReferencedSchema, SchemaError, SchemaRef, SchemaType, Strictness,
     WorkBudget,
 };
 
@@ -47,8 +47,8 @@ pub enum SchemaLoadFailure {
     Registry(String),
 }
 
-impl From<RemoteFailure> for SchemaLoadFailure {
-    fn from(failure: RemoteFailure) -> SchemaLoadFailure {
+impl From<RemoteRegistryError> for SchemaLoadFailure {
+    fn from(failure: RemoteRegistryError) -> SchemaLoadFailure {
         match failure.status {
             _ if failure.is_not_found() => SchemaLoadFailure::Unusable(failure.message),
             401 => SchemaLoadFailure::Registry(format!(
@@ -83,7 +83,7 @@ impl SchemaLoader {
     }
 
     /// One version of a subject, by default the latest. Returns `None` if there is no such subject.
-    pub async fn of_subject(
+    pub async fn load_by_subject(
         &self,
         subject: &str,
         version: Option<u32>,
@@ -104,7 +104,7 @@ impl SchemaLoader {
         };
         let mut schemas = Vec::new();
         for version in versions.as_array().into_iter().flatten().filter_map(|number| number.as_u64()?.try_into().ok()) {
-            schemas.extend(self.of_subject(&subject, Some(version)).await?);
+            schemas.extend(self.load_by_subject(&subject, Some(version)).await?);
         }
         Ok(schemas)
     }
@@ -114,7 +114,7 @@ impl SchemaLoader {
         let schema_type = found["schemaType"].as_str().map_or(Some(SchemaType::Avro), SchemaType::named);
         let schema_type = schema_type.ok_or_else(|| unusable(SchemaError("unknown schema type".into())))?;
         let texts = self.referenced(found).await?;
-        let referenced: Vec<_> = texts.iter().map(|(name, text)| Referenced { name, text }).collect();
+        let referenced: Vec<_> = texts.iter().map(|(name, text)| ReferencedSchema { name, text }).collect();
         let text = found["schema"].as_str().unwrap_or_default();
         let budget = &mut WorkBudget::new(STEPS_MAX);
         let parsed =

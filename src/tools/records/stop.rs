@@ -12,7 +12,7 @@ impl StopRequest {
     }
 
     /// Returns the output of `work`, or `None` if a stop is requested first or was already requested.
-    pub async fn unless_made<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+    pub async fn unless_requested<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         let mut made = self.0.subscribe();
         tokio::select! {
             biased;

@@ -8,9 +8,9 @@ use bytes::Bytes;
 
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
-use ottla_client::{ClientError, FetchedBatches, KafkaClient, Visible};
+use ottla_client::{ClientError, FetchedBatches, IsolationLevel, KafkaClient};
 use ottla_records::compression::{Codec, DECODED_BYTES_MAX};
-use ottla_records::{BatchError, Header, Record, RecordChoice, visit_bounded};
+use ottla_records::{BatchError, BatchRecordSelection, Header, Record, visit_bounded};
 
 /// Records are decoded up to about this size at a time.
 const HELD_BYTES_MAX: usize = 16 << 20;
@@ -31,13 +31,13 @@ pub struct Letter {
 }
 
 /// Reads the first dead-letter records in an offset range, and returns them with the offset for the next read.
-pub async fn read_letters(
+pub async fn read_dead_letters(
     client: &KafkaClient,
     topic: &str,
     partition: PartitionIndex,
     Range { start, end }: Range<Offset>,
 ) -> Result<(Vec<Letter>, Offset), ClientError> {
-    let Some(fetched) = client.fetch(topic, partition, start, Visible::Committed).await? else {
+    let Some(fetched) = client.fetch(topic, partition, start, IsolationLevel::Committed).await? else {
         // Retention has already deleted this offset.
         return Ok((Vec::new(), client.ends(topic, partition).await?.0.max(start + 1).min(end)));
     };
@@ -55,7 +55,7 @@ pub fn letters(fetched: FetchedBatches, from: Offset) -> Result<(Vec<Letter>, Of
     let (batches, next) = fetched.data(from)?;
     let mut letters = Vec::new();
     let mut held_bytes = 0;
-    let choice = RecordChoice { record_bytes_max: DECODED_BYTES_MAX, ..RecordChoice::since(from) };
+    let choice = BatchRecordSelection { record_bytes_max: DECODED_BYTES_MAX, ..BatchRecordSelection::since(from) };
     for (header, batch) in batches {
         let failed = |error: BatchError| format!("offset {}: {error}", header.base_offset);
         let codec = header.codec().map_err(failed)?;

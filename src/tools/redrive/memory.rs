@@ -22,17 +22,17 @@ const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz
 
 /// The set of offsets that have been redriven.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-pub struct SentMemory {
+pub struct RedrivenOffsets {
     /// All offsets below this have been redriven.
     start: Offset,
     /// First offset and end of each span after the start.
     spans: BTreeMap<Offset, Offset>,
 }
 
-impl SentMemory {
+impl RedrivenOffsets {
     /// Parses the progress from a committed offset and its metadata. An error says what is wrong with the metadata.
-    pub fn read(start: Offset, text: &str) -> Result<SentMemory, String> {
-        let mut memory = SentMemory { start: start.max(0), spans: BTreeMap::new() };
+    pub fn read(start: Offset, text: &str) -> Result<RedrivenOffsets, String> {
+        let mut memory = RedrivenOffsets { start: start.max(0), spans: BTreeMap::new() };
         if text.is_empty() {
             return Ok(memory);
         }
@@ -124,21 +124,22 @@ mod tests {
 
     #[test]
     fn a_text_says_what_was_sent() {
-        let mut memory = SentMemory::default();
+        let mut memory = RedrivenOffsets::default();
         for (first, end) in [(0, 2), (5, 6), (100, 1200), (6, 7)] {
             memory.add(first, end);
         }
         assert_eq!((memory.start(), memory.text().as_deref()), (2, Some("redrive:DC9CsiB")));
-        let error = SentMemory::read(0, &"x".repeat(1000)).unwrap_err();
+        let error = RedrivenOffsets::read(0, &"x".repeat(1000)).unwrap_err();
         assert_eq!(error.rsplit(' ').next(), Some(&*"x".repeat(40)), "foreign metadata is quoted only in part");
         assert!(
-            SentMemory::read(0, "redrive:D").is_err() && SentMemory::read(0, "redrive://////////////////").is_err()
+            RedrivenOffsets::read(0, "redrive:D").is_err()
+                && RedrivenOffsets::read(0, "redrive://////////////////").is_err()
         );
     }
 
     #[test]
     fn a_commit_has_room_for_thousands_of_scattered_records() {
-        let mut memory = SentMemory::default();
+        let mut memory = RedrivenOffsets::default();
         let sent = (1..).find(|nth| {
             memory.add(nth * 9, nth * 9 + 1);
             memory.text().is_none()
@@ -149,13 +150,13 @@ mod tests {
     proptest! {
         #[test]
         fn what_was_added_is_known(spans in prop::collection::vec((0i64..200, 0i64..40), 0..30), start in 0i64..20) {
-            let mut memory = SentMemory::read(start, "").unwrap();
+            let mut memory = RedrivenOffsets::read(start, "").unwrap();
             let mut expected: Vec<bool> = (0..260).map(|offset| offset < start).collect();
             for (first, length) in spans {
                 memory.add(first, first + length);
                 expected[first as usize..(first + length) as usize].fill(true);
             }
-            let again = SentMemory::read(memory.start(), &memory.text().unwrap()).unwrap();
+            let again = RedrivenOffsets::read(memory.start(), &memory.text().unwrap()).unwrap();
             prop_assert_eq!(&again, &memory);
             let found: Vec<bool> = (0..260).map(|offset| memory.has(offset)).collect();
             prop_assert_eq!(found, expected);

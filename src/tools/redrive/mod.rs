@@ -25,36 +25,36 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use self::encryption::EncryptedTopics;
-use self::letters::{Letter, read_letters};
-use self::memory::SentMemory;
+use self::letters::{Letter, read_dead_letters};
+use self::memory::RedrivenOffsets;
 use self::origin::NAME_BYTES_MAX;
-pub use self::origin::{LetterCause, LetterOrigin};
+pub use self::origin::{DeadLetterOrigin, LetterCause};
 use self::originals::OriginalRecords;
 pub use self::plan::{Filter, RedrivePlan, RedriveProgress, RedriveScope};
 pub use self::report::{LetterCounts, RedriveReport};
-pub use self::survey::{CauseCount, LetterSurvey, survey};
-use self::trust::{OriginAccess, OriginUse, TrustedOrigins, suspicion_group};
+pub use self::survey::{CauseCount, DeadLetterSummary, survey};
+use self::trust::{OriginAccess, OriginUse, TrustedOrigins, untrusted_marker_group};
 use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_base::pacing::time_at_rate;
-use ottla_client::{CommittedOffset, IdempotentProducer, KafkaClient, is_fault_of_records};
+use ottla_client::{CommittedOffset, IdempotentProducer, KafkaClient, is_record_error};
 use ottla_records::BatchBuilder;
 use ottla_records::compression::Codec;
 
 /// The maximum number of records sent between two progress commits.
-const SLICE_MAX: usize = 500;
+const COMMIT_RECORDS_MAX: usize = 500;
 /// The approximate maximum size of a produced batch.
 const BATCH_BYTES: usize = 512 << 10;
 /// The maximum number of topics whose partition count is cached. Topic names come from headers, so their number is
 /// unbounded.
 const TOPICS_MAX: usize = 10_000;
-const NOTE_EVERY: Duration = Duration::from_secs(1);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// The retention of progress commits: a hundred years, instead of the broker's default of a week.
 const RETENTION: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
 /// A record that is ready to be redriven.
-struct Parcel {
+struct RedriveRecord {
     /// The offset of the dead-letter record.
     offset: Offset,
     /// The record's original topic.
@@ -93,24 +93,24 @@ pub async fn run(
 ) -> (RedriveReport, Result<(), String>) {
     let env = client.env();
     let mut noted = env.now();
-    let mut watch = |RedriveProgress { looked_at, total, sent, is_first_run }| {
-        if looked_at == 0 && is_first_run && !plan.again && total > 0 {
+    let mut watch = |RedriveProgress { scanned_offsets, total, sent, is_first_run }| {
+        if scanned_offsets == 0 && is_first_run && !plan.again && total > 0 {
             note(&format!(
                 "group {} has no progress from an earlier run (no committed offsets): starting from the first record",
                 plan.memory
             ));
-        } else if looked_at > 0 && env.now().duration_since(noted) >= NOTE_EVERY {
+        } else if scanned_offsets > 0 && env.now().duration_since(noted) >= PROGRESS_INTERVAL {
             noted = env.now();
-            note(&format!("{looked_at} of {total} records scanned, {sent} sent"));
+            note(&format!("{scanned_offsets} of {total} records scanned, {sent} sent"));
         }
         ControlFlow::Continue(())
     };
-    run_as(client, plan, &RedriveScope::default(), &mut watch).await
+    run_scoped(client, plan, &RedriveScope::default(), &mut watch).await
 }
 
 /// Like [`run`], but limited to `scope`. `watch` receives the progress at the start, and whenever everything sent so
 /// far has been committed. It may stop the run at those points.
-pub async fn run_as(
+pub async fn run_scoped(
     client: &KafkaClient,
     plan: &RedrivePlan,
     scope: &RedriveScope,
@@ -147,7 +147,7 @@ impl RedriveRun<'_> {
             let (first, end) = self.client.ends(topic, partition).await?;
             let CommittedOffset { offset, metadata: text, .. } =
                 self.client.committed(&plan.memory, topic, partition).await?;
-            let memory = SentMemory::read(offset, &text).map_err(|why| format!("group {}: {why}", plan.memory))?;
+            let memory = RedrivenOffsets::read(offset, &text).map_err(|why| format!("group {}: {why}", plan.memory))?;
             remembers |= offset >= 0;
             if offset >= 0 && !plan.is_dry_run {
                 // Commit again, because an offset committed by another tool or an earlier version would expire.
@@ -170,25 +170,25 @@ impl RedriveRun<'_> {
     async fn partition(
         &mut self,
         partition: PartitionIndex,
-        mut memory: SentMemory,
+        mut memory: RedrivenOffsets,
         offsets: std::ops::Range<Offset>,
     ) -> Result<(), String> {
         let topic = &*self.plan.topic;
         let mut at = offsets.start;
-        let group = suspicion_group(topic);
+        let group = untrusted_marker_group(topic);
         let mut noted = match self.client.committed(&group, topic, partition).await {
             Err(error) if error.code() == ErrorCode::GroupAuthorizationFailed => Offset::MAX,
             committed => committed?.offset,
         };
         self.trusted.suspect_before.insert(partition, [if noted == Offset::MAX { 0 } else { noted }, 0]);
         while at < offsets.end && !self.is_full() {
-            let (letters, next) = read_letters(&self.client, topic, partition, at..offsets.end).await?;
+            let (letters, next) = read_dead_letters(&self.client, topic, partition, at..offsets.end).await?;
             if next == at {
                 break;
             }
             let mut rest = &letters[..];
             while at < next && !self.is_full() {
-                let (slice, later) = rest.split_at(rest.len().min(self.slice_max()));
+                let (slice, later) = rest.split_at(rest.len().min(self.commit_records_max()));
                 let end = later.first().map_or(next, |letter| letter.offset);
                 self.slice(partition, &mut memory, slice, at..end).await?;
                 let [_, offset] = self.trusted.suspect_before[&partition];
@@ -197,7 +197,7 @@ impl RedriveRun<'_> {
                     self.client.commit(&group, topic, &offsets, Some(RETENTION)).await?;
                     noted = offset;
                 }
-                self.progress.looked_at += end - at;
+                self.progress.scanned_offsets += end - at;
                 self.report.reach(partition, offsets.start..end);
                 rest = later;
                 at = end;
@@ -212,10 +212,10 @@ impl RedriveRun<'_> {
         self.is_stopped || self.plan.records_max.is_some_and(|most| self.report.sent() >= most)
     }
 
-    fn slice_max(&self) -> usize {
+    fn commit_records_max(&self) -> usize {
         let left = self.plan.records_max.map_or(u64::MAX, |most| most.saturating_sub(self.report.sent()));
-        let rate = self.plan.rate.map_or(SLICE_MAX, |rate| rate as usize);
-        usize::try_from(left).unwrap_or(SLICE_MAX).min(rate).clamp(1, SLICE_MAX)
+        let rate = self.plan.rate.map_or(COMMIT_RECORDS_MAX, |rate| rate as usize);
+        usize::try_from(left).unwrap_or(COMMIT_RECORDS_MAX).min(rate).clamp(1, COMMIT_RECORDS_MAX)
     }
 
     /// Enforces the rate limit, and reports progress.
@@ -233,16 +233,16 @@ impl RedriveRun<'_> {
     async fn slice(
         &mut self,
         partition: PartitionIndex,
-        memory: &mut SentMemory,
+        memory: &mut RedrivenOffsets,
         letters: &[Letter],
         offsets: std::ops::Range<Offset>,
     ) -> Result<(), String> {
         let plan = self.plan;
         let mut left = BTreeSet::new();
-        let mut parcels: BTreeMap<RedriveTarget, Vec<Parcel>> = BTreeMap::new();
+        let mut parcels: BTreeMap<RedriveTarget, Vec<RedriveRecord>> = BTreeMap::new();
         for letter in letters.iter().filter(|letter| plan.again || !memory.has(letter.offset)) {
-            let origin = LetterOrigin::read(&letter.headers);
-            let picked = match plan.filter.picks(&origin) {
+            let origin = DeadLetterOrigin::read(&letter.headers);
+            let picked = match plan.filter.selects(&origin) {
                 _ if !self.scope.has(&origin) => None,
                 Ok(true) => self.pack(partition, letter, &origin).await?,
                 Ok(false) => None,
@@ -269,7 +269,7 @@ impl RedriveRun<'_> {
             )
         };
         if !plan.is_dry_run && !parcels.is_empty() {
-            remembered(memory, &offsets, &left).text().ok_or_else(is_full)?;
+            progress_after(memory, &offsets, &left).text().ok_or_else(is_full)?;
         }
         let has_parcels = !parcels.is_empty();
         for (target, parcels) in parcels {
@@ -285,7 +285,7 @@ impl RedriveRun<'_> {
             }
         }
         if has_parcels && !plan.is_dry_run {
-            *memory = remembered(memory, &offsets, &left);
+            *memory = progress_after(memory, &offsets, &left);
             let text = memory.text().ok_or_else(is_full)?;
             self.commit(partition, memory.start(), text).await?;
         }
@@ -322,8 +322,8 @@ impl RedriveRun<'_> {
         &mut self,
         lies_in: PartitionIndex,
         letter: &Letter,
-        origin: &LetterOrigin,
-    ) -> Result<Option<Result<(RedriveTarget, Parcel), String>>, String> {
+        origin: &DeadLetterOrigin,
+    ) -> Result<Option<Result<(RedriveTarget, RedriveRecord), String>>, String> {
         let plan = self.plan;
         let to = plan.to.as_ref().unwrap_or(&origin.topic);
         if to.is_empty() {
@@ -343,10 +343,10 @@ impl RedriveRun<'_> {
             && let Some(objection) = self.trusted.objection(&self.client, plan, access, lies_in, letter.offset).await?
         {
             if objection.allows_copies {
-                original = self.originals.copied_by(&self.client, letter, origin).await;
+                original = self.originals.find_original(&self.client, letter, origin).await;
             }
             if original.is_none() {
-                if objection.is_of_a_writer {
+                if objection.is_writer_untrusted {
                     self.trusted.suspect_before.entry(lies_in).or_default()[1] = letter.offset + 1;
                 }
                 return Ok(Some(Err(objection.why)));
@@ -365,16 +365,16 @@ impl RedriveRun<'_> {
             Ok(record) => record,
             Err(why) => return Ok(Some(Err(why))),
         };
-        let attempts = origin.attempts.max(LetterOrigin::read(&record.headers).attempts);
+        let attempts = origin.attempts.max(DeadLetterOrigin::read(&record.headers).attempts);
         if plan.filter.attempts_max.is_some_and(|most| attempts >= most) {
             return Ok(None);
         }
-        record.headers = LetterOrigin { attempts, ..origin.clone() }.headers(&record.headers);
+        record.headers = DeadLetterOrigin { attempts, ..origin.clone() }.headers(&record.headers);
         let count = PartitionIndex::try_from(count).unwrap_or(PartitionIndex::MAX);
         let own = origin.partition.filter(|own| *to == origin.topic && (0..count).contains(own));
         let by_key = || record.key.as_deref().map(|key| ottla_client::partition_of(key, count));
         let partition = own.or_else(by_key).unwrap_or(origin.partition.unwrap_or(lies_in).rem_euclid(count));
-        let parcel = Parcel { offset: letter.offset, from: origin.topic.clone(), record };
+        let parcel = RedriveRecord { offset: letter.offset, from: origin.topic.clone(), record };
         Ok(Some(Ok(((to.clone(), partition), parcel))))
     }
 
@@ -383,7 +383,7 @@ impl RedriveRun<'_> {
     async fn send(
         &mut self,
         target: &RedriveTarget,
-        parcels: &[Parcel],
+        parcels: &[RedriveRecord],
     ) -> Result<BTreeMap<Offset, ErrorCode>, String> {
         let topic = &*target.0;
         let partition = target.1;
@@ -395,7 +395,7 @@ impl RedriveRun<'_> {
                 true => Err(ErrorCode::MessageTooLarge),
                 false => match self.producer.send(topic, partition, &batch).await {
                     Ok(_) => Ok(()),
-                    Err(error) if is_fault_of_records(error.code()) => Err(error.code()),
+                    Err(error) if is_record_error(error.code()) => Err(error.code()),
                     Err(error) => return Err(error.into()),
                 },
             };
@@ -413,7 +413,7 @@ impl RedriveRun<'_> {
 
     /// Builds a batch with the original compression and the current time, so that retention does not delete it because
     /// of its age.
-    async fn batch(&mut self, parcels: &[Parcel]) -> Result<bytes::Bytes, String> {
+    async fn batch(&mut self, parcels: &[RedriveRecord]) -> Result<bytes::Bytes, String> {
         let now_ms = self.env.wall_ms();
         let records = Vec::from_iter(parcels.iter().map(|one| one.record.clone()));
         let build = move || {
@@ -428,7 +428,11 @@ impl RedriveRun<'_> {
 }
 
 /// The progress after every offset in the range has been sent, except those in `left`.
-fn remembered(memory: &SentMemory, offsets: &std::ops::Range<Offset>, left: &BTreeSet<Offset>) -> SentMemory {
+fn progress_after(
+    memory: &RedrivenOffsets,
+    offsets: &std::ops::Range<Offset>,
+    left: &BTreeSet<Offset>,
+) -> RedrivenOffsets {
     let mut memory = memory.clone();
     let mut from = offsets.start;
     for offset in left {

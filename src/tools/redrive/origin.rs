@@ -22,7 +22,7 @@ pub const ATTEMPTS: &str = "ottla.redrive.attempts";
 pub const NAME_BYTES_MAX: usize = 249;
 
 /// The header names that one kind of dead-letter writer uses.
-struct Writer {
+struct DeadLetterFormat {
     /// The prefix of the `topic`, `partition` and `offset` headers.
     place: &'static str,
     /// The header that names the consumer that gave up on the record; None if the writer has no such header.
@@ -34,21 +34,21 @@ const SHARE_GROUPS: &str = "__dlq.errors.";
 const RETRY_TOPICS: &str = "kafka_original-";
 const SPRING_GROUP: Option<&str> = Some("kafka_dlt-original-consumer-group");
 
-const WRITERS: [Writer; 5] = [
-    Writer { place: SHARE_GROUPS, reader: Some("__dlq.errors.group"), error: "__dlq.errors.message" },
-    Writer {
+const DEAD_LETTER_FORMATS: [DeadLetterFormat; 5] = [
+    DeadLetterFormat { place: SHARE_GROUPS, reader: Some("__dlq.errors.group"), error: "__dlq.errors.message" },
+    DeadLetterFormat {
         place: "__connect.errors.",
         reader: Some("__connect.errors.connector.name"),
         error: "__connect.errors.exception.message",
     },
-    Writer { place: "__streams.errors.", reader: None, error: "__streams.errors.message" },
-    Writer { place: "kafka_dlt-original-", reader: SPRING_GROUP, error: "kafka_dlt-exception-message" },
-    Writer { place: RETRY_TOPICS, reader: SPRING_GROUP, error: "kafka_exception-message" },
+    DeadLetterFormat { place: "__streams.errors.", reader: None, error: "__streams.errors.message" },
+    DeadLetterFormat { place: "kafka_dlt-original-", reader: SPRING_GROUP, error: "kafka_dlt-exception-message" },
+    DeadLetterFormat { place: RETRY_TOPICS, reader: SPRING_GROUP, error: "kafka_exception-message" },
 ];
 
 /// The prefixes of the headers that these writers add. Retry topic headers count attempts, so a record that kept them
 /// would not be retried again.
-const ADDED: [&str; 8] = [
+const ADDED_PREFIXES: [&str; 8] = [
     SHARE_GROUPS,
     "__connect.errors.",
     "__streams.errors.",
@@ -61,7 +61,7 @@ const ADDED: [&str; 8] = [
 
 /// Where a dead-letter record comes from, and why it failed.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-pub struct LetterOrigin {
+pub struct DeadLetterOrigin {
     pub topic: String,
     pub partition: Option<PartitionIndex>,
     pub offset: Option<Offset>,
@@ -91,9 +91,9 @@ impl LetterCause {
     }
 }
 
-impl LetterOrigin {
+impl DeadLetterOrigin {
     /// Reads the origin from a dead-letter record's headers. The topic is empty if they do not give one.
-    pub fn read(headers: &[Header]) -> LetterOrigin {
+    pub fn read(headers: &[Header]) -> DeadLetterOrigin {
         let value = |name: &str| {
             let mut named = headers.iter().filter(|header| header.key == name.as_bytes());
             // Each retry topic that the record passes through may add its own name; the first is the application's
@@ -103,10 +103,10 @@ impl LetterOrigin {
         };
         let text = |name: &str| value(name).map(|value| String::from_utf8_lossy(&value).into_owned());
         let attempts = text(ATTEMPTS).and_then(|text| text.parse().ok()).unwrap_or(0);
-        for writer in &WRITERS {
+        for writer in &DEAD_LETTER_FORMATS {
             let named = |rest: &str| format!("{}{rest}", writer.place);
             let Some(topic) = text(&named("topic")) else { continue };
-            return LetterOrigin {
+            return DeadLetterOrigin {
                 topic,
                 partition: value(&named("partition")).and_then(|value| number(&value)?.try_into().ok()),
                 offset: value(&named("offset")).and_then(|value| number(&value)),
@@ -116,7 +116,7 @@ impl LetterOrigin {
                 lacks_headers: writer.place == SHARE_GROUPS,
             };
         }
-        LetterOrigin { attempts, ..LetterOrigin::default() }
+        DeadLetterOrigin { attempts, ..DeadLetterOrigin::default() }
     }
 
     /// The first line of the error, truncated if it is long.
@@ -139,7 +139,7 @@ impl LetterOrigin {
     /// The headers for the redriven record.
     pub fn headers(&self, headers: &[Header]) -> Vec<Header> {
         let own = |header: &&Header| {
-            header.key != ATTEMPTS && !ADDED.iter().any(|prefix| header.key.starts_with(prefix.as_bytes()))
+            header.key != ATTEMPTS && !ADDED_PREFIXES.iter().any(|prefix| header.key.starts_with(prefix.as_bytes()))
         };
         let attempts = self.attempts.saturating_add(1).to_string();
         let counter = Header { key: Bytes::from_static(ATTEMPTS.as_bytes()), value: Some(attempts.into()) };
@@ -172,7 +172,7 @@ mod tests {
 
     #[test]
     fn errors_that_differ_in_ids_have_one_cause() {
-        let cause = |error: &str| LetterOrigin { error: error.into(), ..LetterOrigin::default() }.cause();
+        let cause = |error: &str| DeadLetterOrigin { error: error.into(), ..DeadLetterOrigin::default() }.cause();
         let first = cause("No customer 17 (order 5f3a-beef-77)\n\tat Billing.java:12");
         assert_eq!(first.error, "No customer … (order …)");
         assert_eq!(first.id(), cause("No customer 4711 (order 1b)").id());
@@ -191,7 +191,7 @@ mod tests {
             header("__dlq.errors.message", b"Record was rejected"),
             header(ATTEMPTS, b"2"),
         ];
-        let origin = LetterOrigin::read(&share);
+        let origin = DeadLetterOrigin::read(&share);
         assert_eq!((&*origin.topic, origin.partition, origin.offset), ("orders", Some(3), Some(17)));
         assert_eq!((&*origin.reader, &*origin.error, origin.attempts), ("billing", "Record was rejected", 2));
         assert_eq!(origin.headers(&share), [header("trace", b"1"), header(ATTEMPTS, b"3")]);
@@ -201,9 +201,9 @@ mod tests {
             header("kafka_dlt-original-partition", &[0, 0, 0, 3]),
             header("kafka_dlt-original-offset", &[0, 0, 0, 0, 0, 0, 1, 0]),
         ];
-        let origin = LetterOrigin::read(&spring);
+        let origin = DeadLetterOrigin::read(&spring);
         assert_eq!((&*origin.topic, origin.partition, origin.offset), ("orders", Some(3), Some(256)));
         assert_eq!(origin.headers(&spring), [header(ATTEMPTS, b"1")]);
-        assert_eq!(LetterOrigin::read(&[header("trace", b"1")]), LetterOrigin::default());
+        assert_eq!(DeadLetterOrigin::read(&[header("trace", b"1")]), DeadLetterOrigin::default());
     }
 }

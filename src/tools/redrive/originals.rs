@@ -10,9 +10,9 @@
 use std::collections::BTreeSet;
 
 use super::letters::{Letter, letters};
-use super::origin::LetterOrigin;
+use super::origin::DeadLetterOrigin;
 use ottla_base::ids::{Offset, PartitionIndex};
-use ottla_client::{ClientError, KafkaClient, Visible};
+use ottla_client::{ClientError, IsolationLevel, KafkaClient};
 
 /// How far a producer's clock may be ahead of the clock of the broker that wrote a dead-letter record.
 const CLOCK_SKEW_MS: i64 = 60_000;
@@ -40,7 +40,7 @@ impl OriginalRecords {
         &mut self,
         client: &KafkaClient,
         letter: &Letter,
-        origin: &LetterOrigin,
+        origin: &DeadLetterOrigin,
     ) -> Result<Result<Letter, String>, String> {
         if !origin.lacks_headers {
             return Ok(Ok(letter.clone()));
@@ -64,7 +64,7 @@ impl OriginalRecords {
                 "the original records in topic {topic} are blocked by an open transaction, so they cannot be read for \
                  the redrive. Try again after the transaction completes"
             )),
-            Some(found) if self.is_younger(client, &found, letter).await? => Err(format!(
+            Some(found) if self.is_written_after(client, &found, letter).await? => Err(format!(
                 "the records at the original offsets in topic {topic} are newer than the dead-letter records, so they \
                  may not be the records that failed. Check whether the topic was recreated or its producers use future \
                  timestamps"
@@ -74,14 +74,19 @@ impl OriginalRecords {
     }
 
     /// The record that a dead-letter record's headers refer to, if it can be read and has the same key and value.
-    pub async fn copied_by(&mut self, client: &KafkaClient, letter: &Letter, origin: &LetterOrigin) -> Option<Letter> {
+    pub async fn find_original(
+        &mut self,
+        client: &KafkaClient,
+        letter: &Letter,
+        origin: &DeadLetterOrigin,
+    ) -> Option<Letter> {
         let found = self.find(client, (origin.topic.clone(), origin.partition?), origin.offset?).await.ok()?;
         found.filter(|found| (&found.key, &found.value) == (&letter.key, &letter.value))
     }
 
     /// True if `record` was written after `letter`. A small difference is attributed to clock skew, if the partition
     /// existed earlier.
-    async fn is_younger(&self, client: &KafkaClient, record: &Letter, letter: &Letter) -> Result<bool, String> {
+    async fn is_written_after(&self, client: &KafkaClient, record: &Letter, letter: &Letter) -> Result<bool, String> {
         match record.timestamp_ms.saturating_sub(letter.timestamp_ms) {
             ..=0 => Ok(false),
             1..=CLOCK_SKEW_MS => {
@@ -116,7 +121,7 @@ impl OriginalRecords {
     ) -> Result<(), String> {
         let topic = &*place.0;
         let partition = place.1;
-        let mut fetched = match client.fetch(topic, partition, from, Visible::Committed).await {
+        let mut fetched = match client.fetch(topic, partition, from, IsolationLevel::Committed).await {
             Err(ClientError::NoSuchPartition { .. }) => {
                 if self.missing.len() < MISSING_PARTITIONS_MAX {
                     self.missing.insert(place.clone());
@@ -127,7 +132,7 @@ impl OriginalRecords {
         };
         let are_unstable = fetched.as_ref().is_some_and(|fetched| fetched.unstable.contains(&from));
         if are_unstable {
-            fetched = client.fetch(topic, partition, from, Visible::Everything).await?;
+            fetched = client.fetch(topic, partition, from, IsolationLevel::Everything).await?;
         }
         let found =
             ottla_client::client_blocking(client.env(), move || letters(fetched.unwrap_or_default(), from)).await;

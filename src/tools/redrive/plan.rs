@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use super::origin::LetterOrigin;
+use super::origin::DeadLetterOrigin;
 use ottla_base::ids::{Offset, PartitionIndex};
 
 /// The options of a redrive run.
@@ -49,7 +49,7 @@ pub struct RedriveScope {
 #[derive(Clone, Copy, Default, Debug)]
 pub struct RedriveProgress {
     /// The number of offsets scanned so far, out of the total for the run.
-    pub looked_at: i64,
+    pub scanned_offsets: i64,
     pub total: i64,
     pub sent: u64,
     /// True if the group has no progress from an earlier run.
@@ -70,14 +70,14 @@ impl RedriveScope {
         chosen.get(&partition).map(|chosen| offsets.start.max(chosen.start)..offsets.end.min(chosen.end))
     }
 
-    pub(super) fn has(&self, origin: &LetterOrigin) -> bool {
+    pub(super) fn has(&self, origin: &DeadLetterOrigin) -> bool {
         self.causes.is_empty() || self.causes.contains(&origin.cause().id())
     }
 }
 
 impl Filter {
     /// Whether the filter selects a record. An error says why that cannot be determined.
-    pub(super) fn picks(&self, origin: &LetterOrigin) -> Result<bool, String> {
+    pub(super) fn selects(&self, origin: &DeadLetterOrigin) -> Result<bool, String> {
         let names = |wanted: &[String], name: &str| wanted.is_empty() || wanted.iter().any(|one| one == name);
         let may_pick = names(&self.origins, &origin.topic) && origin.error.contains(&self.error);
         if may_pick && !self.readers.is_empty() && origin.reader.is_empty() {

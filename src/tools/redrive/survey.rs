@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 
 use tokio::time::Instant;
 
-use super::letters::{Letter, read_letters};
-use super::memory::SentMemory;
-use super::origin::{LetterCause, LetterOrigin};
+use super::letters::{Letter, read_dead_letters};
+use super::memory::RedrivenOffsets;
+use super::origin::{DeadLetterOrigin, LetterCause};
 use super::plan::RedrivePlan;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::WallMillis;
@@ -18,7 +18,7 @@ const CAUSES_MAX: usize = 500;
 
 /// A summary of the dead-letter records that a run would scan.
 #[derive(Default, Debug)]
-pub struct LetterSurvey {
+pub struct DeadLetterSummary {
     pub causes: BTreeMap<LetterCause, CauseCount>,
     /// The number of records whose causes exceeded the limit on distinct causes.
     pub others: u64,
@@ -27,7 +27,7 @@ pub struct LetterSurvey {
     /// Offsets that were not reached in time.
     pub unread: u64,
     /// True if the client may not read the group's progress, so all records are counted.
-    pub is_memory_hidden: bool,
+    pub is_progress_hidden: bool,
 }
 
 /// The dead-letter records with one cause.
@@ -46,24 +46,24 @@ pub async fn survey(
     plan: &RedrivePlan,
     partitions: usize,
     deadline: Instant,
-) -> Result<LetterSurvey, ClientError> {
+) -> Result<DeadLetterSummary, ClientError> {
     let topic = &*plan.topic;
-    let mut survey = LetterSurvey::default();
+    let mut survey = DeadLetterSummary::default();
     let unreadable = |why| ClientError::Unavailable { code: ErrorCode::InvalidRecord, why };
     for partition in (0..).take(partitions) {
         let (first, end) = client.ends(topic, partition).await?;
-        let mut memory = SentMemory::default();
-        if first < end && !plan.again && !survey.is_memory_hidden {
+        let mut memory = RedrivenOffsets::default();
+        if first < end && !plan.again && !survey.is_progress_hidden {
             match client.committed(&plan.memory, topic, partition).await {
-                Ok(found) => memory = SentMemory::read(found.offset, &found.metadata).map_err(unreadable)?,
-                Err(error) if error.code() == ErrorCode::GroupAuthorizationFailed => survey.is_memory_hidden = true,
+                Ok(found) => memory = RedrivenOffsets::read(found.offset, &found.metadata).map_err(unreadable)?,
+                Err(error) if error.code() == ErrorCode::GroupAuthorizationFailed => survey.is_progress_hidden = true,
                 Err(error) => return Err(error),
             }
         }
         let mut at = memory.start().min(end).max(first);
         survey.sent_before += at.abs_diff(first);
         while at < end && client.env().now() < deadline {
-            let (mut letters, next) = read_letters(client, topic, partition, at..end).await?;
+            let (mut letters, next) = read_dead_letters(client, topic, partition, at..end).await?;
             if next == at {
                 break;
             }
@@ -77,15 +77,15 @@ pub async fn survey(
     Ok(survey)
 }
 
-impl LetterSurvey {
+impl DeadLetterSummary {
     /// The total number of dead-letter records counted.
     pub fn letters(&self) -> u64 {
         self.causes.values().map(|count| count.letters).sum::<u64>() + self.others
     }
 
-    fn with(mut self, letters: &[Letter]) -> LetterSurvey {
+    fn with(mut self, letters: &[Letter]) -> DeadLetterSummary {
         for letter in letters {
-            let origin = LetterOrigin::read(&letter.headers);
+            let origin = DeadLetterOrigin::read(&letter.headers);
             let cause = origin.cause();
             let error = origin.error_line();
             let last_ms = letter.timestamp_ms;

@@ -13,7 +13,7 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_client::{ClientError, ConfigResource, KafkaClient, is_retriable};
 use ottla_security::acl::{AclFilter, AclRule, EVERYBODY, NameMatch, Operation, Permission, ResourceType, WILDCARD};
-use ottla_security::roles::{RoleMembership, is_collective, role_of};
+use ottla_security::roles::{RoleMembership, is_shared_principal, role_of};
 
 const INTERNAL_PREFIXES: [&str; 3] = ["__", "_schemas", "_confluent"];
 
@@ -37,25 +37,25 @@ pub(super) struct OriginAccess<'a> {
 
 /// Why a topic must not be used.
 #[derive(Clone)]
-pub(super) struct OriginObjection {
+pub(super) struct OriginDenial {
     pub why: String,
     /// True if the objection does not apply to a dead-letter record that is a copy of the record that its headers refer
     /// to.
     pub allows_copies: bool,
-    pub is_of_a_writer: bool,
+    pub is_writer_untrusted: bool,
 }
 
 /// The cached trust decisions of one run.
 #[derive(Default)]
 pub(super) struct TrustedOrigins {
-    verdicts: BTreeMap<(String, OriginUse), Option<OriginObjection>>,
+    decisions: BTreeMap<(String, OriginUse), Option<OriginDenial>>,
     /// For each partition, the offset below which records already existed when an untrusted writer was found: first by
     /// an earlier run, then by this one. That writer may have lost its ACL since.
     pub suspect_before: BTreeMap<PartitionIndex, [Offset; 2]>,
     /// The settings of one broker; empty if the operator may not describe them.
     settings: Option<BTreeMap<String, String>>,
-    /// The cached result of [`entrances`].
-    entrances: Option<Vec<(String, Vec<AclRule>)>>,
+    /// The cached result of [`ingress_topics`].
+    ingress_topics: Option<Vec<(String, Vec<AclRule>)>>,
 }
 
 impl TrustedOrigins {
@@ -67,22 +67,22 @@ impl TrustedOrigins {
         access: OriginAccess<'_>,
         partition: PartitionIndex,
         offset: Offset,
-    ) -> Result<Option<OriginObjection>, String> {
+    ) -> Result<Option<OriginDenial>, String> {
         let OriginAccess { topic, usage } = access;
-        let objection = self.of_todays_writers(client, plan, access).await?;
+        let objection = self.check_current_writers(client, plan, access).await?;
         let earlier = self.suspect_before.get(&partition).map_or(0, |[earlier, _]| *earlier);
         let is_suspect = offset < earlier && !plan.filter.origins.iter().any(|named| named == topic);
         let why = "during an earlier redrive, a user without access to the original topic could write to the \
              dead-letter topic. That user may have written these records";
-        Ok(objection.or(is_suspect.then(|| forgery(plan, why, topic, usage))))
+        Ok(objection.or(is_suspect.then(|| forgery_denial(plan, why, topic, usage))))
     }
 
-    async fn of_todays_writers(
+    async fn check_current_writers(
         &mut self,
         client: &KafkaClient,
         plan: &RedrivePlan,
         access: OriginAccess<'_>,
-    ) -> Result<Option<OriginObjection>, String> {
+    ) -> Result<Option<OriginDenial>, String> {
         let OriginAccess { topic, usage } = access;
         let settings = match &self.settings {
             Some(settings) => settings,
@@ -94,19 +94,21 @@ impl TrustedOrigins {
                 "the dead-letter headers name {topic} as the original topic, but it is an internal topic, which \
                  redrive cannot read from or write to"
             );
-            return Ok(Some(OriginObjection { why, allows_copies: false, is_of_a_writer: false }));
+            return Ok(Some(OriginDenial { why, allows_copies: false, is_writer_untrusted: false }));
         } else if plan.filter.origins.iter().any(|named| named == topic) {
             return Ok(None);
-        } else if let Some(known) = self.verdicts.get(&(topic.to_owned(), usage)) {
+        } else if let Some(known) = self.decisions.get(&(topic.to_owned(), usage)) {
             return Ok(known.clone());
         }
         let is_open = is("allow.everyone.if.no.acl.found", "true");
-        let found = match self.entrances.take() {
+        let found = match self.ingress_topics.take() {
             Some(known) => Ok(known),
-            None => Box::pin(entrances(client, &plan.topic)).await,
+            None => Box::pin(ingress_topics(client, &plan.topic)).await,
         };
         let reason = match found {
-            Ok(found) => Box::pin(untrusted(client, self.entrances.insert(found), access, is_open)).await?,
+            Ok(found) => {
+                Box::pin(find_untrusted_writer(client, self.ingress_topics.insert(found), access, is_open)).await?
+            }
             Err(error) if error.code() == ErrorCode::SecurityDisabled => None,
             // Without Describe on the cluster, the operator is not an administrator, and can write only where
             // permitted.
@@ -115,39 +117,39 @@ impl TrustedOrigins {
             }
             Err(error) => return Err(error.into()),
         };
-        let objection = reason.map(|why| forgery(plan, &why, topic, usage));
-        if self.verdicts.len() < TOPICS_MAX {
-            self.verdicts.insert((topic.to_owned(), usage), objection.clone());
+        let objection = reason.map(|why| forgery_denial(plan, &why, topic, usage));
+        if self.decisions.len() < TOPICS_MAX {
+            self.decisions.insert((topic.to_owned(), usage), objection.clone());
         }
         Ok(objection)
     }
 }
 
 /// The dead-letter topic, followed by the topics through which records can reach it, each with its ACLs.
-async fn entrances(client: &KafkaClient, topic: &str) -> Result<Vec<(String, Vec<AclRule>)>, ClientError> {
-    let mut entrances = vec![(topic.to_owned(), rules_of(client, topic).await?)];
+async fn ingress_topics(client: &KafkaClient, topic: &str) -> Result<Vec<(String, Vec<AclRule>)>, ClientError> {
+    let mut ingress_topics = vec![(topic.to_owned(), rules_of(client, topic).await?)];
     for source in delay_sources(client, topic).await? {
         let rules = rules_of(client, &source).await?;
-        entrances.push((source, rules));
+        ingress_topics.push((source, rules));
     }
-    Ok(entrances)
+    Ok(ingress_topics)
 }
 
-/// Finds a writer to one of the `entrances` that lacks this access to `topic`. With `is_open`, a resource without ACLs
-/// is open to everyone.
-async fn untrusted(
+/// Finds a writer to one of the `ingress_topics` that lacks this access to `topic`. With `is_open`, a resource without
+/// ACLs is open to everyone.
+async fn find_untrusted_writer(
     client: &KafkaClient,
-    entrances: &[(String, Vec<AclRule>)],
+    ingress_topics: &[(String, Vec<AclRule>)],
     OriginAccess { topic, usage }: OriginAccess<'_>,
     is_open: bool,
 ) -> Result<Option<String>, ClientError> {
     let of_origin = rules_of(client, topic).await?;
-    for (entrance, of_letters) in entrances {
+    for (entrance, of_letters) in ingress_topics {
         let mut rules = [of_letters.clone(), of_origin.clone()];
         rules.iter_mut().filter(|it| is_open && it.is_empty()).for_each(|it| it.push(open_to_everyone()));
         let has_roles = rules.iter().flatten().any(|rule| role_of(&rule.principal).is_some());
         let roles = if has_roles { memberships(client).await? } else { Vec::new() };
-        let Some(writer) = stranger(&rules, &roles, usage) else { continue };
+        let Some(writer) = untrusted_principal(&rules, &roles, usage) else { continue };
         let lack = match usage {
             OriginUse::Destination => {
                 format!("has no Write permission on {topic}, and these records were not found in that topic")
@@ -159,13 +161,13 @@ async fn untrusted(
     Ok(None)
 }
 
-fn forgery(plan: &RedrivePlan, why: &str, topic: &str, usage: OriginUse) -> OriginObjection {
+fn forgery_denial(plan: &RedrivePlan, why: &str, topic: &str, usage: OriginUse) -> OriginDenial {
     let place = if plan.is_from_console { "in the Source topic field:" } else { "with --from" };
     let why = format!(
         "cannot verify the dead-letter headers: {why}. If you trust these records, specify their original topic \
          {place} {topic}"
     );
-    OriginObjection { why, allows_copies: usage == OriginUse::Destination, is_of_a_writer: true }
+    OriginDenial { why, allows_copies: usage == OriginUse::Destination, is_writer_untrusted: true }
 }
 
 async fn broker_settings(client: &KafkaClient) -> Result<BTreeMap<String, String>, ClientError> {
@@ -202,7 +204,11 @@ async fn memberships(client: &KafkaClient) -> Result<Vec<RoleMembership>, Client
 
 /// Finds a principal that can write dead-letter records, and could use that to gain access to their original topic. A
 /// consumer of a topic can have any of its records redelivered, so Read is enough for a repetition.
-fn stranger([of_letters, of_origin]: &[Vec<AclRule>; 2], roles: &[RoleMembership], usage: OriginUse) -> Option<String> {
+fn untrusted_principal(
+    [of_letters, of_origin]: &[Vec<AclRule>; 2],
+    roles: &[RoleMembership],
+    usage: OriginUse,
+) -> Option<String> {
     let permissions = |rules: &[AclRule], principal: &str, operation| {
         let has_role = |role: &str| roles.iter().any(|it| it.role == role && it.member == principal);
         let applies = |of: &str| [principal, EVERYBODY].contains(&of) || role_of(of).is_some_and(has_role);
@@ -221,7 +227,7 @@ fn stranger([of_letters, of_origin]: &[Vec<AclRule>; 2], roles: &[RoleMembership
     let direct = writers.iter().find(|writer| !useful().any(|operation| is_allowed(writer, operation)));
     // Group membership is known only from tokens, so a group may contain any user, and a user may be in any group.
     let is_denied = |principal: &&&str| {
-        let may_overlap = writers.iter().any(|writer| is_collective(writer) || is_collective(principal));
+        let may_overlap = writers.iter().any(|writer| is_shared_principal(writer) || is_shared_principal(principal));
         may_overlap
             && useful().any(|operation| permissions(of_origin, principal, operation).contains(&Permission::Deny))
     };
@@ -229,6 +235,6 @@ fn stranger([of_letters, of_origin]: &[Vec<AclRule>; 2], roles: &[RoleMembership
 }
 
 /// The consumer group whose offsets record how far a dead-letter topic had an untrusted writer.
-pub(super) fn suspicion_group(topic: &str) -> String {
+pub(super) fn untrusted_marker_group(topic: &str) -> String {
     format!("redrive-{topic}.suspect")
 }

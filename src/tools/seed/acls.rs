@@ -8,11 +8,11 @@ use std::collections::BTreeSet;
 use super::batches::BatchedRequests;
 use super::change::{Action, PlanSummary};
 use super::files::Seed;
-use super::lockout::{AuthorizerOutline, disabled_broker, governs_acls, locked_out};
+use super::lockout::{AuthorizerSummary, disabled_broker, governs_acls, locked_out};
 use super::names::ACLS;
 use super::settings::effective_value;
 use super::target::{ApplyError, ApplyMode, ApplyTarget, ManagedKind};
-use crate::access::{ALL_ACLS, AccessError, add_acls, operation_word, remove_acls, resource_phrase};
+use crate::access::{ALL_ACLS, AccessError, add_acls, describe_resource, operation_word, remove_acls};
 use ottla_base::error::ErrorCode;
 use ottla_base::phrases::grouped;
 use ottla_client::{ConfigResource, ConfigSource, KafkaClient};
@@ -101,16 +101,16 @@ impl AclSteps {
 fn details(Acl { pattern, rule }: &Acl) -> Vec<String> {
     let permission = rule.permission.name().to_ascii_lowercase();
     let host = if rule.host == WILDCARD { String::new() } else { format!(" from {}", rule.host) };
-    vec![format!("{permission} {} on {}{host}", operation_word(rule.operation), resource_phrase(pattern))]
+    vec![format!("{permission} {} on {}{host}", operation_word(rule.operation), describe_resource(pattern))]
 }
 
-async fn read_authorizer(client: &KafkaClient) -> AuthorizerOutline {
+async fn read_authorizer(client: &KafkaClient) -> AuthorizerSummary {
     let read = async {
         let broker = client.describe_cluster().await.ok()?.brokers.first()?.id;
         client.describe_configs(&ConfigResource::Broker(broker)).await.ok()?
     };
     let Some(settings) = read.await else {
-        return AuthorizerOutline { may_allow_everyone: true, super_users: Vec::new() };
+        return AuthorizerSummary { may_allow_everyone: true, super_users: Vec::new() };
     };
     // Kafka lists this setting only if it is set, and hides its value.
     let may_allow_everyone = settings.iter().map(|it| &it.effective).any(|it| {
@@ -119,5 +119,5 @@ async fn read_authorizer(client: &KafkaClient) -> AuthorizerOutline {
             && it.value.as_ref().is_none_or(|value| !value.eq_ignore_ascii_case("false"))
     });
     let super_users = effective_value(&settings, "super.users").unwrap_or_default().split(';');
-    AuthorizerOutline { may_allow_everyone, super_users: super_users.map(|user| user.trim().to_owned()).collect() }
+    AuthorizerSummary { may_allow_everyone, super_users: super_users.map(|user| user.trim().to_owned()).collect() }
 }

@@ -16,7 +16,7 @@ use super::target::{ApplyError, ApplyTarget};
 use ottla_base::error::ErrorCode;
 use ottla_base::phrases::grouped;
 use ottla_client::{
-    ClientError, ConfigChange, ConfigResource, Destination, QuotaOwner, Refusal, TopicPlan, is_retriable, text,
+    ClientError, ClientQuotaEntity, ConfigChange, ConfigResource, Destination, Refusal, TopicPlan, is_retriable, text,
 };
 
 /// A controller rejects a request that takes more than 10,000 metadata records: one for each topic, partition and
@@ -37,7 +37,7 @@ pub(super) struct BatchedRequests<'a> {
 /// A topic or a group, and the changes of its settings.
 pub(super) type PendingSettings = (ConfigResource, Vec<ConfigChange>);
 /// The quota limits to set for one owner. `None` removes a limit.
-pub(super) type QuotaChanges = (QuotaOwner, Vec<(String, Option<f64>)>);
+pub(super) type QuotaChanges = (ClientQuotaEntity, Vec<(String, Option<f64>)>);
 
 impl BatchedRequests<'_> {
     pub(super) async fn create_topics(&self, plans: &[TopicPlan]) -> Result<Vec<Refusal>, ClientError> {
@@ -129,11 +129,12 @@ impl BatchedRequests<'_> {
             let request = request.with_validate_only(self.validate_only);
             let altered = self.target.client.call(Destination::Any, 0..=1, &request, |response| {
                 rejected(response.entries.into_iter().map(|result| {
-                    let kind = |name: &str| ottla_client::QuotaKind::ALL.into_iter().find(|kind| kind.name() == name);
+                    let kind =
+                        |name: &str| ottla_client::QuotaEntityType::ALL.into_iter().find(|kind| kind.name() == name);
                     let parts = result.entity.iter().filter_map(|part| {
                         Some((kind(&part.entity_type)?, part.entity_name.as_ref().map(ToString::to_string)))
                     });
-                    (QuotaOwner(parts.collect()).to_string(), result.error_code, result.error_message)
+                    (ClientQuotaEntity(parts.collect()).to_string(), result.error_code, result.error_message)
                 }))
             });
             altered.await

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::access::{check_new_acl, parse_host, parse_operation};
 use crate::quantities::setting_value;
-use ottla_client::{QuotaKind, QuotaOwner};
+use ottla_client::{ClientQuotaEntity, QuotaEntityType};
 use ottla_config::topic_policies::TopicPolicies;
 use ottla_security::acl::{
     Acl, AclRule, CLUSTER_NAME, PatternType, Permission, ResourcePattern, ResourceType, WILDCARD, is_host,
@@ -22,7 +22,7 @@ const LEVELS: [&str; 7] =
     ["BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE", "NONE"];
 
 /// The limit and the line of each quota, by its owner and key.
-pub(super) type SeedQuotas = BTreeMap<(QuotaOwner, String), (f64, usize)>;
+pub(super) type SeedQuotas = BTreeMap<(ClientQuotaEntity, String), (f64, usize)>;
 
 /// The properties of a subject that its schema file cannot express.
 #[derive(Deserialize, Serialize)]
@@ -83,9 +83,9 @@ pub(super) fn parse_acls(text: &str) -> Result<(BTreeSet<Acl>, Vec<String>), Str
 pub(super) fn parse_quotas(text: &str) -> Result<SeedQuotas, String> {
     let mut quotas = SeedQuotas::new();
     for_each_entry(text, |QuotaEntry { entity, key, value }, line| {
-        let kinds = QuotaKind::ALL.map(|kind| (kind.name(), kind));
+        let kinds = QuotaEntityType::ALL.map(|kind| (kind.name(), kind));
         let part = |(kind, name): (String, Option<String>)| Ok((one_of("entity", &kind, kinds)?, name));
-        let owner = QuotaOwner(entity.into_iter().map(part).collect::<Result<_, String>>()?);
+        let owner = ClientQuotaEntity(entity.into_iter().map(part).collect::<Result<_, String>>()?);
         if owner.0.is_empty() {
             return Err("\"entity\" is empty: expected user, client-id or ip".into());
         }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::files::Seed;
 use super::journal::ApplyJournal;
 use super::plan::ApplyPlan;
-use super::records::until_listed;
+use super::records::await_topic_listing;
 use super::target::{ApplyMode, ApplyOptions, ApplyTarget};
 use crate::records::SchemaLoader;
 use crate::remote_registry::RemoteRegistry;
@@ -28,7 +28,7 @@ pub struct SeedTarget<'a> {
 
 /// Loads a seed. An error names the file. An empty seed only handles what an earlier load left unfinished.
 pub async fn load_seed(seed: &Seed, dev: &SeedTarget<'_>) -> Result<(), String> {
-    dev.settle_unfinished(seed).await?;
+    dev.recover_unfinished(seed).await?;
     let target = ApplyTarget {
         client: dev.client.clone(),
         schemas: SchemaLoader(Ok(Arc::clone(&dev.registry))),
@@ -48,7 +48,7 @@ pub async fn load_seed(seed: &Seed, dev: &SeedTarget<'_>) -> Result<(), String> 
 }
 
 impl SeedTarget<'_> {
-    async fn settle_unfinished(&self, seed: &Seed) -> Result<(), String> {
+    async fn recover_unfinished(&self, seed: &Seed) -> Result<(), String> {
         let journal = ApplyJournal(self.journal);
         let Some(name) = journal.read()? else { return Ok(()) };
         if !name.is_empty() && self.client.topic(&name).await?.is_some() {
@@ -57,7 +57,7 @@ impl SeedTarget<'_> {
                     "Topic {name} was only partially seeded by an earlier run. Deleting it and seeding it again."
                 ));
                 self.client.delete_topics(std::slice::from_ref(&name)).await?;
-                until_listed(&self.client, &name, false).await?;
+                await_topic_listing(&self.client, &name, false).await?;
             } else {
                 (self.warn)(&format!("topic {name} was not seeded completely; to seed it again, delete it first"));
             }

@@ -10,7 +10,7 @@ use ottla_security::roles::{RoleMembership, role_of};
 
 /// What a broker reports about its authorizer.
 #[derive(Default)]
-pub(super) struct AuthorizerOutline {
+pub(super) struct AuthorizerSummary {
     /// False if `allow.everyone.if.no.acl.found` is known to be false.
     pub may_allow_everyone: bool,
     /// Empty if the broker hides them, as Kafka does.
@@ -20,7 +20,7 @@ pub(super) struct AuthorizerOutline {
 /// A principal that the client may have, and that can manage ACLs under `before` but not under `after`.
 pub(super) fn locked_out(
     principal: Option<&str>,
-    authorizer: &AuthorizerOutline,
+    authorizer: &AuthorizerSummary,
     before: &BTreeSet<Acl>,
     after: &BTreeSet<Acl>,
 ) -> Option<String> {
@@ -45,7 +45,7 @@ pub(super) fn locked_out(
 
 /// A principal that loses ClusterAction, which a broker needs unless it is a super user.
 pub(super) fn disabled_broker<'a>(
-    authorizer: &AuthorizerOutline,
+    authorizer: &AuthorizerSummary,
     deleted: &'a [Acl],
     after: &BTreeSet<Acl>,
 ) -> Option<&'a String> {
@@ -63,7 +63,7 @@ pub(super) fn governs_acls(acl: &Acl) -> bool {
     acl.pattern.resource_type == ResourceType::Cluster || RoleMembership::of_acl(&acl.pattern, &acl.rule).is_some()
 }
 
-fn can_manage(principal: &str, authorizer: &AuthorizerOutline, acls: &[&Acl], counts: impl Fn(&Acl) -> bool) -> bool {
+fn can_manage(principal: &str, authorizer: &AuthorizerSummary, acls: &[&Acl], counts: impl Fn(&Acl) -> bool) -> bool {
     let memberships = acls.iter().filter_map(|acl| RoleMembership::of_acl(&acl.pattern, &acl.rule));
     let roles = Vec::from_iter(memberships.filter(|it| it.member == principal).map(|it| it.role));
     let mut of_cluster = acls.iter().filter(|acl| acl.pattern.resource_type == ResourceType::Cluster).peekable();
@@ -86,7 +86,7 @@ fn is_allow(acl: &Acl) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::access::{allowing, cluster_pattern};
+    use crate::access::{allow_acl, cluster_pattern};
 
     /// `+P` and `-P` allow and deny Alter on the cluster, `+P@HOST` for one host. `P>R` gives a principal a role.
     fn acls(text: &str) -> BTreeSet<Acl> {
@@ -95,7 +95,7 @@ mod tests {
                 return RoleMembership::new(role, member).unwrap().acl();
             }
             let (principal, host) = word[1..].split_once('@').unwrap_or((&word[1..], WILDCARD));
-            let mut acl = allowing(principal, Operation::Alter, &cluster_pattern());
+            let mut acl = allow_acl(principal, Operation::Alter, &cluster_pattern());
             acl.rule.host = host.into();
             acl.rule.permission = if word.starts_with('+') { Permission::Allow } else { Permission::Deny };
             acl
@@ -121,7 +121,7 @@ mod tests {
             (None, false, "+User:a +User:b", "+User:a", Some("User:b")),
             (None, false, "+User:a", "+User:a +User:b", None),
         ] {
-            let authorizer = AuthorizerOutline { may_allow_everyone, super_users: vec!["User:root".into()] };
+            let authorizer = AuthorizerSummary { may_allow_everyone, super_users: vec!["User:root".into()] };
             let found = locked_out(principal, &authorizer, &acls(before), &acls(after));
             assert_eq!(found.as_deref(), expected, "{before} => {after}");
         }

@@ -15,9 +15,9 @@ use super::schemas::{parse, schema_type};
 use super::settings::effective_value;
 use super::target::{ApplyError, ApplyMode, ApplyTarget};
 use super::topics::{TopicSteps, offset_sums};
-use crate::records::preflight::{InputSurvey, RecordCheck, survey_lines};
+use crate::records::preflight::{InputRequirements, RecordCheck, scan_lines};
 use crate::records::{
-    InputChecks, KeyOrValue, LineFormat, LineHandling, LineMeaning, LineRules, LoadedSchema, PartSchema, RecordEncoder,
+    InputChecks, KeyOrValue, LineContent, LineFormat, LinePipeline, LineRules, LoadedSchema, PartSchema, RecordEncoder,
     StopRequest, TopicProducer, produce_lines,
 };
 use crate::retention_settings::{CLEANUP_POLICY, RETENTION_MS, has_policy};
@@ -108,7 +108,7 @@ impl RecordSteps {
                 _ => return Err(file.blame("not loaded, because another client may have created the topic").into()),
             }
             (target.progress)(&format!("loading the records of topic {}", file.name));
-            until_listed(&target.client, file.name, true).await?;
+            await_topic_listing(&target.client, file.name, true).await?;
             journal.iter().try_for_each(|journal| journal.write(file.name))?;
             file.produce(seed, target).await?;
             journal.iter().try_for_each(ApplyJournal::clear)?;
@@ -122,15 +122,15 @@ impl RecordFile<'_> {
         &self,
         encoder: Option<RecordEncoder>,
         check: Option<RecordCheck<'_>>,
-    ) -> Result<InputSurvey, String> {
+    ) -> Result<InputRequirements, String> {
         let input = File::open(&self.records.file).map_err(|why| why.to_string())?;
-        survey_lines(&self.format(), encoder, check, input).await
+        scan_lines(&self.format(), encoder, check, input).await
     }
 
     /// Warns if an earlier run was interrupted.
     async fn check_complete(&self, written: i64, target: &ApplyTarget<'_>, summary: &mut PlanSummary) {
         if !target.options.is_dev()
-            && let Ok(InputSurvey { records, .. }) = self.survey(None, None).await
+            && let Ok(InputRequirements { records, .. }) = self.survey(None, None).await
             && records > written.unsigned_abs()
         {
             let remedy = if written == 0 { "run `ottla apply`" } else { "delete the topic first" };
@@ -146,7 +146,7 @@ impl RecordFile<'_> {
     /// Checks the partitions of the records, and keeps retention from deleting records with a timestamp.
     async fn check(
         &self,
-        survey: &InputSurvey,
+        survey: &InputRequirements,
         topics: &mut TopicSteps,
         target: &ApplyTarget<'_>,
         summary: &mut PlanSummary,
@@ -188,7 +188,7 @@ impl RecordFile<'_> {
 
     async fn produce(&self, seed: &Seed, target: &ApplyTarget<'_>) -> Result<(), ApplyError> {
         let encoder = self.encoder(seed, &BTreeSet::new(), target).await?;
-        let handling = LineHandling { format: self.format(), encoder, checks: Some(InputChecks::new(target.warn)) };
+        let handling = LinePipeline { format: self.format(), encoder, checks: Some(InputChecks::new(target.warn)) };
         let input = Box::new(File::open(&self.records.file).map_err(|why| self.blame(&why.to_string()))?);
         let opened = Box::pin(TopicProducer::open(&target.client, self.name, Codec::None)).await;
         let mut producer = opened.map_err(|why| self.blame(&why))?;
@@ -227,9 +227,11 @@ impl RecordFile<'_> {
                     ))
                 }
                 None if target.schemas.0.is_err() => None,
-                None => {
-                    target.schemas.of_subject(&subject, None).await.map_err(|why| self.blame(&String::from(why)))?
-                }
+                None => target
+                    .schemas
+                    .load_by_subject(&subject, None)
+                    .await
+                    .map_err(|why| self.blame(&String::from(why)))?,
             };
             encoder.parts[part as usize] = schema.map(|schema| PartSchema { schema, message: None, is_chosen: true });
         }
@@ -238,7 +240,7 @@ impl RecordFile<'_> {
 
     fn format(&self) -> LineFormat {
         let meaning =
-            if self.records.is_json { LineMeaning::Json { keeps_partition: true } } else { LineMeaning::Value(None) };
+            if self.records.is_json { LineContent::Json { keeps_partition: true } } else { LineContent::Value(None) };
         LineFormat { rules: LineRules::Saved, meaning, partition: None, headers: Vec::new(), delay: None }
     }
 
@@ -249,7 +251,7 @@ impl RecordFile<'_> {
 
 /// Waits until the metadata shows a topic as present or absent. A broker learns of a new or deleted topic shortly after
 /// the controller has responded.
-pub(super) async fn until_listed(client: &KafkaClient, topic: &str, is_listed: bool) -> Result<(), String> {
+pub(super) async fn await_topic_listing(client: &KafkaClient, topic: &str, is_listed: bool) -> Result<(), String> {
     let waiting = async {
         while client.topic(topic).await?.is_some() != is_listed {
             client.env().sleep(POLL_INTERVAL).await;

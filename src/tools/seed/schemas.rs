@@ -10,9 +10,9 @@ use super::files::{Seed, SeedSchema};
 use super::target::{ApplyError, ApplyMode, ApplyTarget};
 use crate::records::json_text::any_at;
 use crate::records::{SchemaLoader, field_path};
-use crate::remote_registry::RemoteFailure;
+use crate::remote_registry::RemoteRegistryError;
 use ottla_base::phrases::grouped;
-use ottla_schemas::{ComparisonPolicy, ParsedSchema, Referenced, SchemaType, Strictness, WorkBudget};
+use ottla_schemas::{ComparisonPolicy, ParsedSchema, ReferencedSchema, SchemaType, Strictness, WorkBudget};
 
 /// The subjects to change.
 #[derive(Default)]
@@ -52,7 +52,7 @@ impl SchemaSteps {
     pub(super) async fn execute(&self, seed: &Seed, target: &ApplyTarget<'_>) -> Result<(), ApplyError> {
         for schema @ SeedSchema { subject, draft, .. } in &seed.schemas {
             let registry = target.schemas.registry().map_err(String::from)?;
-            let failed = |failure: RemoteFailure| cannot_register(schema, &failure.message);
+            let failed = |failure: RemoteRegistryError| cannot_register(schema, &failure.message);
             if self.replace.contains(subject) {
                 registry.delete(subject, None, false).await.map_err(failed)?;
             }
@@ -145,7 +145,7 @@ impl SchemaSteps {
             match registry.look_up(subject, draft).await {
                 Ok(found) if found["id"] == latest["id"] => return Ok(SchemaStatus::Latest),
                 Ok(_) => return Ok(SchemaStatus::Older),
-                Err(failure) if failure.is_not_found() || failure.is_about_the_schema() => {}
+                Err(failure) if failure.is_not_found() || failure.is_schema_rejected() => {}
                 Err(failure) => return Err(failure.into()),
             }
         }
@@ -157,7 +157,7 @@ impl SchemaSteps {
         if has_new_reference || self.set_level.contains(subject) {
             let current = registry.compatibility(Some(subject)).await?;
             let level = level(seed, subject).or(current["compatibilityLevel"].as_str()).unwrap_or("BACKWARD");
-            let old = schemas.of_subject(subject, None).await.map_err(String::from)?;
+            let old = schemas.load_by_subject(subject, None).await.map_err(String::from)?;
             let reason = old.and_then(|old| incompatibility(&parsed, &old.parsed, level));
             return Ok(reason.map_or(SchemaStatus::NewVersion, SchemaStatus::Incompatible));
         }
@@ -174,13 +174,13 @@ impl SchemaSteps {
 pub(super) fn parse(seed: &Seed, schema: &SeedSchema, strictness: Strictness) -> Result<ParsedSchema, String> {
     // Each schema comes after those that it refers to, so one backward pass finds them all.
     let mut references = BTreeSet::from_iter(schema.draft.references.iter().map(|it| (&it.subject, &it.name)));
-    let mut referenced: Vec<Referenced<'_>> = Vec::new();
+    let mut referenced: Vec<ReferencedSchema<'_>> = Vec::new();
     for SeedSchema { subject, draft, .. } in seed.schemas.iter().rev() {
         let names = Vec::from_iter(references.iter().filter(|(it, _)| *it == subject).map(|(_, name)| *name));
         for name in names {
             references.extend(draft.references.iter().map(|it| (&it.subject, &it.name)));
             referenced.retain(|other| other.name != name.as_str());
-            referenced.push(Referenced { name, text: &draft.text });
+            referenced.push(ReferencedSchema { name, text: &draft.text });
         }
     }
     referenced.reverse();

@@ -72,8 +72,8 @@ impl SettingsFile {
         self.blame(key, &format!("cannot {operation} {refusal}"))
     }
 
-    /// Compares the file with the live settings. `is_kept` selects settings that are not treated as extra even though
-    /// the file lacks them.
+    /// Compares the file with the live settings. `is_kept` selects settings that are not treated as extra even
+    /// though the file lacks them.
     pub(super) fn diff(
         &self,
         of: &ConfigResource,

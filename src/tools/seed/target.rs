@@ -7,7 +7,7 @@ use std::path::Path;
 
 use crate::migrate::WholeNamePattern;
 use crate::records::SchemaLoader;
-use crate::remote_registry::RemoteFailure;
+use crate::remote_registry::RemoteRegistryError;
 use ottla_client::{ClientError, KafkaClient};
 
 /// A cluster, and how to change it.
@@ -118,8 +118,8 @@ impl From<ClientError> for ApplyError {
     }
 }
 
-impl From<RemoteFailure> for ApplyError {
-    fn from(failure: RemoteFailure) -> ApplyError {
+impl From<RemoteRegistryError> for ApplyError {
+    fn from(failure: RemoteRegistryError) -> ApplyError {
         String::from(crate::records::SchemaLoadFailure::from(failure)).into()
     }
 }

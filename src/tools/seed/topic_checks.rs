@@ -12,7 +12,7 @@ use super::topics::{ExistingTopic, TopicSteps, delay_depth, rejection};
 use crate::policies::ClusterPolicies;
 use ottla_base::error::ErrorCode;
 use ottla_config::queues::DELAY_TARGET;
-use ottla_config::topic_policies::{TopicOutline, TopicPolicies};
+use ottla_config::topic_policies::{TopicPolicies, TopicPolicyInput};
 use ottla_security::acl::Operation;
 
 /// Has the cluster validate the requests.
@@ -82,7 +82,7 @@ fn check_policies(
     summary: &mut PlanSummary,
 ) {
     let defaults = current.default_topic();
-    let mut check = |name: &str, before: Option<&TopicOutline>, after: &TopicOutline| {
+    let mut check = |name: &str, before: Option<&TopicPolicyInput>, after: &TopicPolicyInput| {
         for violation in next.violations(name, before, after) {
             // A topic may be older than a policy that it violates.
             let alternative = match current.policies.violations(name, before, after).is_empty() {
@@ -102,7 +102,7 @@ fn check_policies(
     }
     for (name, count) in &steps.grow {
         let before = outline(&steps.live[name], &defaults);
-        check(name, Some(&before), &TopicOutline { partitions: *count as usize, ..before.clone() });
+        check(name, Some(&before), &TopicPolicyInput { partitions: *count as usize, ..before.clone() });
     }
     for (topic, changes) in &steps.alter {
         let before = outline(&steps.live[&topic.name()], &defaults);
@@ -116,11 +116,11 @@ fn check_policies(
     }
 }
 
-fn outline(topic: &ExistingTopic, defaults: &TopicOutline) -> TopicOutline {
+fn outline(topic: &ExistingTopic, defaults: &TopicPolicyInput) -> TopicPolicyInput {
     let mut settings = defaults.settings.clone();
     settings
         .extend(topic.settings.iter().filter_map(|it| Some((it.effective.name.clone(), it.effective.value.clone()?))));
-    TopicOutline { partitions: topic.partitions as usize, replication_factor: topic.replicas, settings }
+    TopicPolicyInput { partitions: topic.partitions as usize, replication_factor: topic.replicas, settings }
 }
 
 /// DeleteTopics cannot be validated by the cluster.
@@ -139,7 +139,7 @@ async fn validate_deletions(
     let policies = policies.map(|steps| &steps.next).or(current.as_ref().map(|current| &current.policies));
     for topic in client.describe_topics(Some(&Vec::from_iter(topics.iter().map(String::as_str))), true).await? {
         let name = &topic.name;
-        if let Some(policy) = policies.and_then(|policies| policies.protecting(name)) {
+        if let Some(policy) = policies.and_then(|policies| policies.protecting_policy(name)) {
             summary.conflicts.push(format!("cannot delete topic {name}: policy {} protects it", policy.name));
         } else if !topic.operations.contains(&Operation::Delete) {
             let why = format!("cannot delete topic {name}: you lack the Delete permission");

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex, TopicId};
-use ottla_client::{ClientError, CommittedOffset, KafkaClient, RetryPolicy, TopicPlan, Visible, is_retriable};
+use ottla_client::{ClientError, CommittedOffset, IsolationLevel, KafkaClient, RetryPolicy, TopicPlan, is_retriable};
 use ottla_records::{BatchHeader, batches};
 
 /// A topic of the live cluster, which need not exist yet.
@@ -17,7 +17,7 @@ pub(super) struct LiveTopic<'a> {
 }
 
 /// A topic that exists.
-pub(super) struct TopicShape {
+pub(super) struct LiveTopicLayout {
     pub id: TopicId,
     pub partitions: usize,
     pub replication_factor: usize,
@@ -25,15 +25,15 @@ pub(super) struct TopicShape {
 
 /// The size of a topic that is yet to be created.
 #[derive(Clone, Copy)]
-pub(super) struct PlannedShape {
+pub(super) struct PlannedTopicLayout {
     pub partitions: usize,
     pub replication_factor: usize,
 }
 
 impl LiveTopic<'_> {
     /// The topic, if it exists.
-    pub(super) async fn describe(&self) -> Result<Option<TopicShape>, ClientError> {
-        Ok(self.client.topic(self.name).await?.map(|topic| TopicShape {
+    pub(super) async fn describe(&self) -> Result<Option<LiveTopicLayout>, ClientError> {
+        Ok(self.client.topic(self.name).await?.map(|topic| LiveTopicLayout {
             id: topic.topic_id.into(),
             partitions: topic.partitions.len(),
             replication_factor: topic.partitions.iter().map(|it| it.replica_nodes.len()).min().unwrap_or(0),
@@ -43,7 +43,7 @@ impl LiveTopic<'_> {
     /// The request that creates the topic. It gets no more replicas than the cluster has brokers.
     pub(super) async fn plan(
         &self,
-        PlannedShape { partitions, replication_factor }: PlannedShape,
+        PlannedTopicLayout { partitions, replication_factor }: PlannedTopicLayout,
         settings: &BTreeMap<String, String>,
     ) -> Result<TopicPlan, ClientError> {
         let brokers = self.client.metadata(Some(&[])).await?.brokers.len();
@@ -57,7 +57,7 @@ impl LiveTopic<'_> {
     }
 
     /// Creates the topic, unless another client does so first, and waits until it appears in the metadata.
-    pub(super) async fn create(&self, plan: &TopicPlan) -> Result<TopicShape, ClientError> {
+    pub(super) async fn create(&self, plan: &TopicPlan) -> Result<LiveTopicLayout, ClientError> {
         let name = self.name;
         if let Err(error) = self.client.create_topic(plan).await
             && error.code() != ErrorCode::TopicAlreadyExists
@@ -82,7 +82,7 @@ impl LiveTopic<'_> {
         partition: PartitionIndex,
         from: Offset,
     ) -> Result<Vec<(BatchHeader, Bytes)>, ClientError> {
-        let fetched = self.client.fetch(self.name, partition, from, Visible::Everything).await?;
+        let fetched = self.client.fetch(self.name, partition, from, IsolationLevel::Everything).await?;
         Ok(batches(fetched.unwrap_or_default().records).map_while(Result::ok).collect())
     }
 
@@ -100,7 +100,7 @@ impl LiveTopic<'_> {
     }
 
     /// Sets the log start offset of a partition to `start`.
-    pub(super) async fn start_at(&self, partition: PartitionIndex, start: Offset) -> Result<(), String> {
+    pub(super) async fn set_log_start(&self, partition: PartitionIndex, start: Offset) -> Result<(), String> {
         // The leader may not know yet that compaction is off, and a new leader may not know yet what is committed.
         let is_retriable = |code| is_retriable(code) || code == ErrorCode::OffsetOutOfRange;
         let client = self.client.with_retries(RetryPolicy { is_retriable, ..RetryPolicy::DEFAULT });

@@ -21,19 +21,19 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 
 use self::batches::RestoredBatches;
-use self::live_topic::{LiveTopic, PlannedShape, TopicShape};
+use self::live_topic::{LiveTopic, LiveTopicLayout, PlannedTopicLayout};
 use ottla_base::env::Env;
 use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
 use ottla_client::{KafkaClient, RetryPolicy};
 use ottla_offline::{LogCopy, TopicBackup};
 use ottla_records::restored::RestoredBatch;
-use ottla_records::{BatchHeader, RecordChoice};
+use ottla_records::{BatchHeader, BatchRecordSelection};
 
 /// The approximate size of one request.
 const REQUEST_BYTES: usize = 1 << 20;
 
 /// The topic's settings during the restore: nothing is deleted, and the log start offset can be set.
-const WHILE_FILLED: [(&str, &str); 3] =
+const RESTORE_SETTINGS: [(&str, &str); 3] =
     [("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1")];
 
 /// Kafka's default `retention.ms`, for a topic that sets none.
@@ -51,7 +51,7 @@ pub struct RestoredTopic {
     pub records: u64,
     pub groups: usize,
     /// One message for each group whose offsets could not be set.
-    pub refused_groups: Vec<String>,
+    pub rejected_groups: Vec<String>,
     /// Notes for the operator, as sentences.
     pub notes: Vec<String>,
 }
@@ -99,7 +99,7 @@ impl<'a> TopicRestore<'a> {
         }
         if positions.iter().zip(&backup.logs).any(|(at, copy)| at.1 < copy.offsets.end || at.0 < copy.offsets.start) {
             let sets_start = positions.iter().zip(&backup.logs).any(|(at, copy)| at.0 < copy.offsets.start);
-            Box::pin(self.begin_filling(sets_start)).await?;
+            Box::pin(self.begin_restore(sets_start)).await?;
         }
         for ((copy, partition), offsets) in backup.logs.iter().zip(0..).zip(positions) {
             self.fill(partition, copy, offsets).await?;
@@ -130,11 +130,11 @@ impl<'a> TopicRestore<'a> {
         let name = self.live.name;
         let wanted = backup.logs.len();
         let replicas = backup.replication_factor;
-        let TopicShape { id, partitions, replication_factor } = match self.live.describe().await? {
+        let LiveTopicLayout { id, partitions, replication_factor } = match self.live.describe().await? {
             Some(shape) => shape,
             None => {
                 Box::pin(self.check_new_topic()).await?;
-                let planned = PlannedShape { partitions: wanted, replication_factor: replicas };
+                let planned = PlannedTopicLayout { partitions: wanted, replication_factor: replicas };
                 let plan = self.live.plan(planned, &backup.settings).await?;
                 self.live.create(&plan).await?
             }
@@ -162,9 +162,10 @@ impl<'a> TopicRestore<'a> {
         let client = &self.live.client;
         if backup.logs.iter().any(|copy| copy.offsets.end > 0) {
             delay_checks::check_no_delivery_to(client, self.live.name).await?;
-            let planned = PlannedShape { partitions: backup.logs.len(), replication_factor: backup.replication_factor };
-            let plan = self.live.plan(planned, &self.filling_settings()).await?;
-            policy_checks::check_filling(client, &plan).await?;
+            let planned =
+                PlannedTopicLayout { partitions: backup.logs.len(), replication_factor: backup.replication_factor };
+            let plan = self.live.plan(planned, &self.restore_settings()).await?;
+            policy_checks::check_restore_settings(client, &plan).await?;
         }
         if backup.logs.iter().any(|copy| copy.offsets.start > 0) {
             policy_checks::check_unprotected(client, self.live.name).await?;
@@ -173,21 +174,22 @@ impl<'a> TopicRestore<'a> {
     }
 
     /// Disables retention and compaction, unless a topic policy would reject a later step.
-    async fn begin_filling(&self, sets_start: bool) -> Result<(), String> {
+    async fn begin_restore(&self, sets_start: bool) -> Result<(), String> {
         let LiveTopic { client, name } = &self.live;
         delay_checks::check_no_delivery_to(client, name).await?;
-        policy_checks::check_settings(client, name, &self.backup.settings, &WHILE_FILLED.map(|(key, _)| key)).await?;
+        policy_checks::check_settings(client, name, &self.backup.settings, &RESTORE_SETTINGS.map(|(key, _)| key))
+            .await?;
         if sets_start {
             policy_checks::check_unprotected(client, name).await?;
         }
-        let configured = self.live.configure(&self.filling_settings()).await;
-        policy_checks::explain_filling(configured.clone())?;
+        let configured = self.live.configure(&self.restore_settings()).await;
+        policy_checks::explain_violation(configured.clone())?;
         Ok(configured?)
     }
 
-    fn filling_settings(&self) -> BTreeMap<String, String> {
+    fn restore_settings(&self) -> BTreeMap<String, String> {
         let mut settings = self.backup.settings.clone();
-        settings.extend(WHILE_FILLED.map(|(key, value)| (key.to_owned(), value.to_owned())));
+        settings.extend(RESTORE_SETTINGS.map(|(key, value)| (key.to_owned(), value.to_owned())));
         settings
     }
 
@@ -236,7 +238,7 @@ impl<'a> TopicRestore<'a> {
             // deleted.
             if start < copy.offsets.start && end >= copy.offsets.start {
                 start = copy.offsets.start;
-                self.live.start_at(partition, start).await?;
+                self.live.set_log_start(partition, start).await?;
             }
             if end >= copy.offsets.end {
                 return Ok(());
@@ -288,7 +290,7 @@ impl<'a> TopicRestore<'a> {
         if batch.header.base_offset < copy.offsets.start {
             count = 0;
             // The batch was validated when it was read. The base offset in its bytes differs from that in its header.
-            let _ = ottla_records::visit_records(&batch.bytes, &RecordChoice::since(Offset::MIN), |record| {
+            let _ = ottla_records::visit_records(&batch.bytes, &BatchRecordSelection::since(Offset::MIN), |record| {
                 count += u64::from(record.offset(&batch.header) >= copy.offsets.start);
                 ControlFlow::<()>::Continue(())
             });
@@ -316,7 +318,7 @@ impl<'a> TopicRestore<'a> {
                         offsets.iter().map(|(index, (offset, _))| format!("{index}={offset}")).collect();
                     let why = why.escape_debug();
                     let offsets = offsets.join(" ");
-                    self.restored.refused_groups.push(format!(
+                    self.restored.rejected_groups.push(format!(
                         "cannot restore offsets for group {group:?}: {why} (offsets in the backup: {offsets})"
                     ));
                 }

@@ -12,8 +12,8 @@ const REMEDY: &str = "Nothing was changed. Exclude the topic from the policy unt
                       `ottla policies set --help`), or restore the topic under another name with --as";
 
 /// Checks that policies allow a new topic to have the settings that it needs during the restore.
-pub(super) async fn check_filling(client: &KafkaClient, plan: &TopicPlan) -> Result<(), String> {
-    explain_filling(client.propose_topic(plan, true).await.map(drop))
+pub(super) async fn check_restore_settings(client: &KafkaClient, plan: &TopicPlan) -> Result<(), String> {
+    explain_violation(client.propose_topic(plan, true).await.map(drop))
 }
 
 /// Checks that an existing topic may be given these settings. `removed` are deleted unless `settings` has them.
@@ -47,7 +47,7 @@ pub(super) async fn check_unprotected(client: &KafkaClient, topic: &str) -> Resu
 }
 
 /// Explains a policy violation in the outcome of a request with the temporary restore settings. Ignores other errors.
-pub(super) fn explain_filling(outcome: Result<(), ClientError>) -> Result<(), String> {
+pub(super) fn explain_violation(outcome: Result<(), ClientError>) -> Result<(), String> {
     match violation(outcome) {
         Some(why) => {
             Err(format!("{why} The restore must temporarily disable retention and compaction for the topic. {REMEDY}"))

@@ -5,7 +5,9 @@
 //! and what is accepted must be printed as a text that means the same.
 
 use ottla_schemas::json::Json;
-use ottla_schemas::{ComparisonPolicy, ParsedSchema, Referenced, STACK_BYTES, SchemaType, Strictness, WorkBudget};
+use ottla_schemas::{
+    ComparisonPolicy, ParsedSchema, ReferencedSchema, STACK_BYTES, SchemaType, Strictness, WorkBudget,
+};
 
 /// Little, so that an input that uses it up does not hold up the others.
 const STEPS_MAX: u64 = 100_000;
@@ -14,7 +16,7 @@ pub fn exercise(schema_type: SchemaType, input: &[u8]) {
     let mut parts = input.splitn(4, |&byte| byte == 0x0c);
     let [first, second, reference] = [(); 3].map(|()| String::from_utf8_lossy(parts.next().unwrap_or_default()));
     let record = parts.next().unwrap_or_default();
-    let references = Vec::from_iter(reference.split_once('\n').map(|(name, text)| Referenced { name, text }));
+    let references = Vec::from_iter(reference.split_once('\n').map(|(name, text)| ReferencedSchema { name, text }));
     let parse = |text: &str, strictness| ParsedSchema::parse(schema_type, text, &references, strictness, &mut budget());
     let work = || {
         let accepted =
@@ -46,7 +48,7 @@ fn budget() -> WorkBudget {
     WorkBudget::new(STEPS_MAX)
 }
 
-fn check_printing(schema: &ParsedSchema, schema_type: SchemaType, references: &[Referenced<'_>]) {
+fn check_printing(schema: &ParsedSchema, schema_type: SchemaType, references: &[ReferencedSchema<'_>]) {
     for normalize in [false, true] {
         let Ok(text) = schema.print(normalize, &mut budget()) else { continue };
         let ample = &mut WorkBudget::default();

@@ -20,11 +20,11 @@ pub fn memory_limit() -> Option<MemoryLimit> {
 
 /// [`memory_limit`] for a system whose `/proc` and `/sys` are under `root`.
 fn limit_under(root: &Path) -> Option<MemoryLimit> {
-    let machine = of_machine(root, "MemTotal:").map(|bytes| MemoryLimit { bytes, source: "MemTotal" });
+    let machine = read_meminfo(root, "MemTotal:").map(|bytes| MemoryLimit { bytes, source: "MemTotal" });
     machine.into_iter().chain(cgroups(root).iter().filter_map(Cgroup::limit)).min_by_key(|limit| limit.bytes)
 }
 
-fn of_machine(root: &Path, name: &str) -> Option<u64> {
+fn read_meminfo(root: &Path, name: &str) -> Option<u64> {
     field(&fs::read_to_string(root.join("proc/meminfo")).ok()?, name)?.checked_mul(1024)
 }
 

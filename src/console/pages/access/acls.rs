@@ -7,17 +7,17 @@ use super::{
 };
 use crate::kit::forms::field;
 use crate::kit::parts::{command, empty, name, properties};
-use crate::kit::{ConsolePage, Link, Listing, MenuEntry, PageFailure, PageOutcome, PageResponse, Visit};
-use ottla_base::phrases::{counted, shell_word};
+use crate::kit::{ConsolePage, Link, Listing, MenuEntry, PageContext, PageFailure, PageOutcome, PageResponse};
+use ottla_base::phrases::{counted, shell_quote};
 use ottla_security::acl::{
     Acl, AclFilter, AclRule, NameMatch, Operation, PatternType, Permission, ResourcePattern, ResourceType, WILDCARD,
 };
 use ottla_tools::access::{
-    ALL_ACLS, AccessError, AclGrant, add_acls, check_new_acl, cluster_pattern, grants_of, operation_word, parse_host,
-    remove_acls, resource_phrase, resource_word,
+    ALL_ACLS, AccessError, AclGrant, add_acls, check_new_acl, cluster_pattern, describe_resource, grants_of,
+    operation_word, parse_host, remove_acls, resource_type_name,
 };
 
-pub(super) async fn list(visit: Visit) -> PageOutcome {
+pub(super) async fn list(visit: PageContext) -> PageOutcome {
     let acls = match visit.client().describe_acls(&ALL_ACLS).await.map_err(AccessError::from) {
         Err(AccessError::NoAuthorizer) => return without_authorizer(MenuEntry::ACLS),
         acls => acls?,
@@ -29,8 +29,8 @@ pub(super) async fn list(visit: Visit) -> PageOutcome {
     let table = with_permissions(table)
         .searched(|grant| {
             let permission = if grant.permission == Permission::Deny { "deny denied" } else { "allow" };
-            let resource = resource_phrase(&grant.pattern);
-            let operations = grant.operation_words();
+            let resource = describe_resource(&grant.pattern);
+            let operations = grant.operations_text();
             format!("{} {resource} {operations} {permission} {}", grant.principal, grant.host)
         })
         .or_else(empty(
@@ -52,7 +52,7 @@ pub(super) async fn list(visit: Visit) -> PageOutcome {
 }
 
 /// Fills the ACLs tab of a topic with the ACLs that apply to it by name, by prefix or by wildcard.
-pub(in crate::pages) async fn of_topic(visit: &Visit, topic: &str, page: ConsolePage) -> PageOutcome {
+pub(in crate::pages) async fn of_topic(visit: &PageContext, topic: &str, page: ConsolePage) -> PageOutcome {
     let resource_type = Some(ResourceType::Topic);
     let name = Some(topic.to_owned());
     let filter = AclFilter { resource_type, name, name_match: NameMatch::Applies, ..ALL_ACLS };
@@ -61,7 +61,7 @@ pub(in crate::pages) async fn of_topic(visit: &Visit, topic: &str, page: Console
         acls => acls?,
     };
     let grants = grants_of(&acls);
-    let line = format!("ottla acls add --principal User:alice --producer --topic {}", shell_word(topic));
+    let line = format!("ottla acls add --principal User:alice --producer --topic {}", shell_quote(topic));
     let table = Listing::new("ACLs", &grants).column("Principal", |grant| principal(visit, &grant.principal));
     let table = with_permissions(table).or_else(empty("No ACLs apply to this topic", command(&line)));
     let new = visit.link(&["acls", "new"]).with("type", ResourceType::Topic.name()).with("name", topic);
@@ -72,7 +72,7 @@ pub(in crate::pages) async fn of_topic(visit: &Visit, topic: &str, page: Console
 }
 
 /// Adds a column with a button that removes the grant, if the caller has permission to do so.
-pub(super) fn with_removal<'a>(listing: Listing<'a, AclGrant>, visit: &'a Visit) -> Listing<'a, AclGrant> {
+pub(super) fn with_removal<'a>(listing: Listing<'a, AclGrant>, visit: &'a PageContext) -> Listing<'a, AclGrant> {
     if !may_change(visit) {
         return listing;
     }
@@ -83,11 +83,11 @@ pub(super) fn with_removal<'a>(listing: Listing<'a, AclGrant>, visit: &'a Visit)
     })
 }
 
-pub(super) async fn new(visit: Visit) -> PageOutcome {
+pub(super) async fn new(visit: PageContext) -> PageOutcome {
     form_page(new_page(&visit), None)
 }
 
-pub(super) async fn add(visit: Visit) -> PageOutcome {
+pub(super) async fn add(visit: PageContext) -> PageOutcome {
     let added = async {
         let host = Some(visit.text("host")).filter(|host| !host.is_empty()).unwrap_or(WILDCARD);
         let host = parse_host(host).map_err(PageFailure::invalid)?;
@@ -101,7 +101,7 @@ pub(super) async fn add(visit: Visit) -> PageOutcome {
     added.await.or_else(|failure| form_page(new_page(&visit), Some(failure)))
 }
 
-pub(super) async fn removal(visit: Visit) -> PageOutcome {
+pub(super) async fn removal(visit: PageContext) -> PageOutcome {
     let grant = linked_grant(&visit)?;
     let is_denial = grant.permission == Permission::Deny;
     let fields = html! {
@@ -123,7 +123,7 @@ pub(super) async fn removal(visit: Visit) -> PageOutcome {
     ConsolePage::new(MenuEntry::ACLS, "Remove ACLs").body(form).show()
 }
 
-pub(super) async fn remove(visit: Visit) -> PageOutcome {
+pub(super) async fn remove(visit: PageContext) -> PageOutcome {
     let grant = linked_grant(&visit)?;
     let removed = remove_acls(&visit.client(), &acls_of(&grant)?).await?;
     if removed.is_empty() {
@@ -135,8 +135,8 @@ pub(super) async fn remove(visit: Visit) -> PageOutcome {
     )
 }
 
-fn new_page(visit: &Visit) -> ConsolePage {
-    let types = ResourceType::ALL_VALUES.iter().map(|kind| (kind.name(), resource_word(*kind)));
+fn new_page(visit: &PageContext) -> ConsolePage {
+    let types = ResourceType::ALL_VALUES.iter().map(|kind| (kind.name(), resource_type_name(*kind)));
     let fields = html! {
         div.row {
             (field(visit, "principal", "Principal").required().placeholder("User:alice")
@@ -164,7 +164,7 @@ fn new_page(visit: &Visit) -> ConsolePage {
 }
 
 /// A link to the page that removes a grant's ACLs. The link does not include the operations.
-fn removal_link(visit: &Visit, grant: &AclGrant) -> Link {
+fn removal_link(visit: &PageContext, grant: &AclGrant) -> Link {
     visit
         .link(&["acls", "remove"])
         .with("principal", &grant.principal)
@@ -176,13 +176,18 @@ fn removal_link(visit: &Visit, grant: &AclGrant) -> Link {
 }
 
 /// Parses the grant from a [`removal_link`], keeping its strings exactly as they are stored.
-fn linked_grant(visit: &Visit) -> Result<AclGrant, PageFailure> {
+fn linked_grant(visit: &PageContext) -> Result<AclGrant, PageFailure> {
     let [principal, name, host] = ["principal", "name", "host"].map(|key| visit.exact(key).unwrap_or_default());
     read_grant(visit, principal, name, host)
 }
 
-fn read_grant(visit: &Visit, principal: &str, name: &str, host: &str) -> Result<AclGrant, PageFailure> {
-    fn chosen<T: Copy>(visit: &Visit, key: &str, all: &[T], name: fn(T) -> &'static str) -> Result<T, PageFailure> {
+fn read_grant(visit: &PageContext, principal: &str, name: &str, host: &str) -> Result<AclGrant, PageFailure> {
+    fn chosen<T: Copy>(
+        visit: &PageContext,
+        key: &str,
+        all: &[T],
+        name: fn(T) -> &'static str,
+    ) -> Result<T, PageFailure> {
         let found = all.iter().copied().find(|value| name(*value) == visit.text(key));
         found.ok_or_else(|| PageFailure::invalid(format!("Missing or invalid value for the {key} field")))
     }

@@ -9,12 +9,12 @@ use maud::{Markup, html};
 
 use super::PageRoutes;
 use crate::kit::parts::{Tone, badge, card, command, empty, name};
-use crate::kit::{ConsolePage, Link, Listing, MenuEntry, PageFailure, PageOutcome, Visit};
+use crate::kit::{ConsolePage, Link, Listing, MenuEntry, PageContext, PageFailure, PageOutcome};
 use ottla_security::acl::{
     CLUSTER_NAME, EVERYBODY, Operation, PatternType, Permission, ResourcePattern, ResourceType, WILDCARD,
 };
 use ottla_security::roles::{MEMBERS, USER, role_of};
-use ottla_tools::access::{AccessError, AclGrant, resource_phrase};
+use ottla_tools::access::{AccessError, AclGrant, describe_resource};
 
 pub(super) use acls::of_topic;
 
@@ -33,7 +33,7 @@ pub(super) fn routes() -> PageRoutes {
         POST "/roles/new" => roles::create,
         GET "/roles/role" => roles::show,
         POST "/roles/assign" => roles::assign,
-        GET "/roles/unassign" => roles::unassignment,
+        GET "/roles/unassign" => roles::unassign_role,
         POST "/roles/unassign" => roles::unassign,
         GET "/roles/delete" => roles::deletion,
         POST "/roles/delete" => roles::delete,
@@ -56,26 +56,26 @@ impl From<AccessError> for PageFailure {
 }
 
 /// True if the caller may change users, roles and ACLs.
-fn may_change(visit: &Visit) -> bool {
+fn may_change(visit: &PageContext) -> bool {
     visit.caller.may_see(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME)
 }
 
 /// Returns the `name` query parameter, which identifies the user or role that a page is about.
-fn named(visit: &Visit) -> Result<&str, PageFailure> {
+fn named(visit: &PageContext) -> Result<&str, PageFailure> {
     let name = visit.query.get("name").filter(|name| !name.is_empty());
     name.ok_or_else(|| PageFailure::invalid("The URL is missing the 'name' parameter"))
 }
 
-fn user_link(visit: &Visit, page: &str, user: &str) -> Link {
+fn user_link(visit: &PageContext, page: &str, user: &str) -> Link {
     visit.link(&["users", page]).with("name", user)
 }
 
-fn role_link(visit: &Visit, page: &str, role: &str) -> Link {
+fn role_link(visit: &PageContext, page: &str, role: &str) -> Link {
     visit.link(&["roles", page]).with("name", role)
 }
 
 /// A principal, as a link to its page if it has one.
-fn principal(visit: &Visit, text: &str) -> Markup {
+fn principal(visit: &PageContext, text: &str) -> Markup {
     let link = match text.split_once(':') {
         _ if text == EVERYBODY => return html! { (name(text)) small { "all users" } },
         Some((USER, user)) => Some(user_link(visit, "user", user)),
@@ -93,7 +93,7 @@ fn with_permissions<'a>(listing: Listing<'a, AclGrant>) -> Listing<'a, AclGrant>
             html! {
                 span.prose {
                     @if grant.permission == Permission::Deny { (badge(Tone::Bad, "denied")) " " }
-                    (grant.operation_words())
+                    (grant.operations_text())
                 }
                 @if grant.host != WILDCARD { small { "from " (name(&grant.host)) } }
             }
@@ -101,9 +101,9 @@ fn with_permissions<'a>(listing: Listing<'a, AclGrant>) -> Listing<'a, AclGrant>
     )
 }
 
-/// Like `resource_phrase`, but with the resource name highlighted.
+/// Like `describe_resource`, but with the resource name highlighted.
 fn resource(pattern: &ResourcePattern) -> Markup {
-    let phrase = resource_phrase(pattern);
+    let phrase = describe_resource(pattern);
     let is_every = pattern.pattern_type == PatternType::Literal && pattern.name == WILDCARD;
     let has_name = !is_every && pattern.resource_type != ResourceType::Cluster;
     html! {

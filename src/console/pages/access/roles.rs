@@ -6,7 +6,7 @@ use super::acls::with_removal;
 use super::{form_card, form_page, may_change, named, principal, role_link, with_permissions, without_authorizer};
 use crate::kit::forms::field;
 use crate::kit::parts::{Tone, badge, banner, command, empty, name, none};
-use crate::kit::{ConsolePage, Listing, MenuEntry, PageFailure, PageOutcome, PageResponse, Visit};
+use crate::kit::{ConsolePage, Listing, MenuEntry, PageContext, PageFailure, PageOutcome, PageResponse};
 use ottla_base::phrases::{counted, grouped};
 use ottla_security::acl::ResourceType;
 use ottla_security::roles::ROLE;
@@ -17,7 +17,7 @@ use ottla_tools::access::{
 /// The number of members shown for each role in the role list.
 const MEMBERS_SHOWN: usize = 3;
 
-pub(super) async fn list(visit: Visit) -> PageOutcome {
+pub(super) async fn list(visit: PageContext) -> PageOutcome {
     let access = match ClusterAccess::read(&visit.client(), None).await {
         Err(AccessError::NoAuthorizer) => return without_authorizer(MenuEntry::ROLES),
         access => access?,
@@ -26,7 +26,7 @@ pub(super) async fn list(visit: Visit) -> PageOutcome {
         .searched(|role| format!("{} {} {}", role.name, role.members.join(" "), role.dormant.join(" ")))
         .column("Name", |role| html! { a href=(role_link(&visit, "role", &role.name)) { (name(&role.name)) } })
         .sorted(|a, b| a.name.cmp(&b.name))
-        .column("Members", some_members)
+        .column("Members", member_summary)
         .number("ACLs", |role| Some(role.acls.len() as u64), grouped)
         .or_else(empty(
             "No roles yet",
@@ -44,15 +44,15 @@ pub(super) async fn list(visit: Visit) -> PageOutcome {
         .show()
 }
 
-pub(super) async fn show(visit: Visit) -> PageOutcome {
+pub(super) async fn show(visit: PageContext) -> PageOutcome {
     form_page(role_page(&visit, &ClusterAccess::read(&visit.client(), None).await?)?, None)
 }
 
-pub(super) async fn new(visit: Visit) -> PageOutcome {
+pub(super) async fn new(visit: PageContext) -> PageOutcome {
     form_page(new_page(&visit, &ClusterAccess::read(&visit.client(), None).await?), None)
 }
 
-pub(super) async fn create(visit: Visit) -> PageOutcome {
+pub(super) async fn create(visit: PageContext) -> PageOutcome {
     let role = visit.text("role");
     let client = visit.client();
     let access = ClusterAccess::read(&client, None).await?;
@@ -71,7 +71,7 @@ pub(super) async fn create(visit: Visit) -> PageOutcome {
     created.await.or_else(|failure| form_page(new_page(&visit, &access), Some(failure)))
 }
 
-pub(super) async fn assign(visit: Visit) -> PageOutcome {
+pub(super) async fn assign(visit: PageContext) -> PageOutcome {
     let role = named(&visit)?;
     let client = visit.client();
     // The button for an inactive member passes the principal exactly as it is stored.
@@ -83,7 +83,7 @@ pub(super) async fn assign(visit: Visit) -> PageOutcome {
     }
 }
 
-pub(super) async fn unassignment(visit: Visit) -> PageOutcome {
+pub(super) async fn unassign_role(visit: PageContext) -> PageOutcome {
     let access = ClusterAccess::read(&visit.client(), None).await?;
     let role = access.role(named(&visit)?)?;
     let member = visit.exact("member").unwrap_or_default();
@@ -98,7 +98,7 @@ pub(super) async fn unassignment(visit: Visit) -> PageOutcome {
     confirmation(&visit, role, "Remove member", effect)
 }
 
-pub(super) async fn unassign(visit: Visit) -> PageOutcome {
+pub(super) async fn unassign(visit: PageContext) -> PageOutcome {
     let role = named(&visit)?;
     let client = visit.client();
     let member = visit.exact("member").unwrap_or_default();
@@ -110,7 +110,7 @@ pub(super) async fn unassign(visit: Visit) -> PageOutcome {
     PageResponse::done(next, format!("Removed {member} from role {role}"))
 }
 
-pub(super) async fn deletion(visit: Visit) -> PageOutcome {
+pub(super) async fn deletion(visit: PageContext) -> PageOutcome {
     let access = ClusterAccess::read(&visit.client(), None).await?;
     let role = access.role(named(&visit)?)?;
     let effect = html! {
@@ -121,14 +121,14 @@ pub(super) async fn deletion(visit: Visit) -> PageOutcome {
     confirmation(&visit, role, "Delete role", effect)
 }
 
-pub(super) async fn delete(visit: Visit) -> PageOutcome {
+pub(super) async fn delete(visit: PageContext) -> PageOutcome {
     let role = named(&visit)?;
     let client = visit.client();
     ClusterAccess::read(&client, None).await?.delete_role(&client, role).await?;
     PageResponse::done(visit.link(&["roles"]), format!("Deleted role {role}"))
 }
 
-fn role_page(visit: &Visit, access: &ClusterAccess) -> Result<ConsolePage, PageFailure> {
+fn role_page(visit: &PageContext, access: &ClusterAccess) -> Result<ConsolePage, PageFailure> {
     let role = access.role(named(visit)?)?;
     let grants = grants_of(&role.acls);
     let may_change = may_change(visit);
@@ -150,7 +150,7 @@ fn role_page(visit: &Visit, access: &ClusterAccess) -> Result<ConsolePage, PageF
         .body(html! { (warnings(access)) (members(visit, role)) (permissions) }))
 }
 
-fn members(visit: &Visit, role: &RoleDescription) -> Markup {
+fn members(visit: &PageContext, role: &RoleDescription) -> Markup {
     let all = role.members.iter().map(|member| (member, true)).chain(role.dormant.iter().map(|member| (member, false)));
     let all: Vec<_> = all.collect();
     let assign = role_link(visit, "assign", &role.name);
@@ -183,7 +183,7 @@ fn members(visit: &Visit, role: &RoleDescription) -> Markup {
     table.column("", buttons).tools(form).render(visit)
 }
 
-fn some_members(role: &RoleDescription) -> Markup {
+fn member_summary(role: &RoleDescription) -> Markup {
     html! {
         span.prose {
             @for (place, member) in role.members.iter().take(MEMBERS_SHOWN).enumerate() {
@@ -201,7 +201,7 @@ fn some_members(role: &RoleDescription) -> Markup {
     }
 }
 
-fn new_page(visit: &Visit, access: &ClusterAccess) -> ConsolePage {
+fn new_page(visit: &PageContext, access: &ClusterAccess) -> ConsolePage {
     let chosen = visit.exact("preset").unwrap_or("reader");
     let presets = |legend: &str, is_cluster_wide: bool| {
         html! {
@@ -235,12 +235,12 @@ fn new_page(visit: &Visit, access: &ClusterAccess) -> ConsolePage {
     let button = html! { button.primary { "Create" } };
     let form = form_card("Choose a preset", &action, fields, button, &visit.link(&["roles"]));
     let warning =
-        html! { @if let Some(warning) = access.closing_warning() { (banner(Tone::Warn, warning, html! {})) } };
+        html! { @if let Some(warning) = access.lockout_warning() { (banner(Tone::Warn, warning, html! {})) } };
     ConsolePage::new(MenuEntry::ROLES, "Create role").body(html! { (warning) (form) })
 }
 
 /// Shows a confirmation page for a change that revokes the role's permissions from clients.
-fn confirmation(visit: &Visit, role: &RoleDescription, deed: &str, effect: Markup) -> PageOutcome {
+fn confirmation(visit: &PageContext, role: &RoleDescription, deed: &str, effect: Markup) -> PageOutcome {
     let back = role_link(visit, "role", &role.name);
     let grants = grants_of(&role.acls);
     let form = form_card(

@@ -7,13 +7,13 @@ use maud::{Markup, html};
 use super::{form_card, form_page, may_change, named, principal, role_link, user_link, with_permissions};
 use crate::kit::forms::field;
 use crate::kit::parts::{Tone, badge, banner, card, command, empty, name, none, properties};
-use crate::kit::{ConsolePage, Listing, MenuEntry, PageFailure, PageOutcome, PageResponse, Visit};
+use crate::kit::{ConsolePage, Listing, MenuEntry, PageContext, PageFailure, PageOutcome, PageResponse};
 use ottla_base::phrases::{counted, grouped};
 use ottla_security::Secret;
 use ottla_security::roles::USER;
 use ottla_tools::access::{UserOverview, UserPermissions, delete_user, grants_of, list_users, set_password};
 
-pub(super) async fn list(visit: Visit) -> PageOutcome {
+pub(super) async fn list(visit: PageContext) -> PageOutcome {
     let users = list_users(&visit.client()).await?;
     let table = Listing::new("Users", &users)
         .searched(|user| format!("{} {}", user.name, user.roles.join(" ")))
@@ -38,7 +38,7 @@ pub(super) async fn list(visit: Visit) -> PageOutcome {
         .show()
 }
 
-pub(super) async fn show(visit: Visit) -> PageOutcome {
+pub(super) async fn show(visit: PageContext) -> PageOutcome {
     let permissions = UserPermissions::read(&visit.client(), named(&visit)?).await?;
     let user = &permissions.user;
     let grants = grants_of(&permissions.acls);
@@ -76,11 +76,11 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
     ConsolePage::new(MenuEntry::USERS, &user.name).summary(summary).actions(actions).body(body).show()
 }
 
-pub(super) async fn new(visit: Visit) -> PageOutcome {
+pub(super) async fn new(visit: PageContext) -> PageOutcome {
     form_page(new_page(&visit), None)
 }
 
-pub(super) async fn create(visit: Visit) -> PageOutcome {
+pub(super) async fn create(visit: PageContext) -> PageOutcome {
     let user = visit.text("user");
     match save_password(&visit, user, true).await {
         Ok(()) => PageResponse::done(user_link(&visit, "user", user), format!("Created user {user}")),
@@ -88,11 +88,11 @@ pub(super) async fn create(visit: Visit) -> PageOutcome {
     }
 }
 
-pub(super) async fn password(visit: Visit) -> PageOutcome {
+pub(super) async fn password(visit: PageContext) -> PageOutcome {
     form_page(password_page(&visit, named(&visit)?), None)
 }
 
-pub(super) async fn change_password(visit: Visit) -> PageOutcome {
+pub(super) async fn change_password(visit: PageContext) -> PageOutcome {
     let user = named(&visit)?;
     match save_password(&visit, user, false).await {
         Ok(()) => PageResponse::done(user_link(&visit, "user", user), format!("Password set for {user}")),
@@ -100,7 +100,7 @@ pub(super) async fn change_password(visit: Visit) -> PageOutcome {
     }
 }
 
-pub(super) async fn deletion(visit: Visit) -> PageOutcome {
+pub(super) async fn deletion(visit: PageContext) -> PageOutcome {
     let UserPermissions { user, inherited_acls, .. } = UserPermissions::read(&visit.client(), named(&visit)?).await?;
     let memberships = counted(inherited_acls.len() - user.own_acls, "role membership");
     let also = format!("Also remove the user's {} and {memberships}", counted(user.own_acls, "ACL"));
@@ -123,7 +123,7 @@ pub(super) async fn deletion(visit: Visit) -> PageOutcome {
     ConsolePage::new(MenuEntry::USERS, "Delete user").below(&user.name, back).body(form).show()
 }
 
-pub(super) async fn delete(visit: Visit) -> PageOutcome {
+pub(super) async fn delete(visit: PageContext) -> PageOutcome {
     let user = named(&visit)?;
     let client = visit.client();
     let acls = if visit.flag("acls") { UserPermissions::read(&client, user).await?.inherited_acls } else { Vec::new() };
@@ -131,7 +131,7 @@ pub(super) async fn delete(visit: Visit) -> PageOutcome {
     PageResponse::done(visit.link(&["users"]), format!("Deleted user {user}"))
 }
 
-async fn save_password(visit: &Visit, user: &str, must_be_new: bool) -> Result<(), PageFailure> {
+async fn save_password(visit: &PageContext, user: &str, must_be_new: bool) -> Result<(), PageFailure> {
     // Never read passwords from the query string, which proxies log.
     let [password, again] = ["password", "again"].map(|key| visit.form.as_ref()?.get(key));
     if password != again {
@@ -141,7 +141,7 @@ async fn save_password(visit: &Visit, user: &str, must_be_new: bool) -> Result<(
     Ok(())
 }
 
-fn new_page(visit: &Visit) -> ConsolePage {
+fn new_page(visit: &PageContext) -> ConsolePage {
     let fields =
         html! { (field(visit, "user", "Username").required().placeholder("alice").text()) (password_fields(visit)) };
     let action = visit.link(&["users", "new"]);
@@ -151,7 +151,7 @@ fn new_page(visit: &Visit) -> ConsolePage {
     ConsolePage::new(MenuEntry::USERS, "Create user").body(form)
 }
 
-fn password_page(visit: &Visit, user: &str) -> ConsolePage {
+fn password_page(visit: &PageContext, user: &str) -> ConsolePage {
     let fields = html! {
         (password_fields(visit))
         p.muted { "New connections must use the new password. The user will be logged out of the console." }
@@ -162,7 +162,7 @@ fn password_page(visit: &Visit, user: &str) -> ConsolePage {
     ConsolePage::new(MenuEntry::USERS, "Set password").below(user, back).body(form)
 }
 
-fn password_fields(visit: &Visit) -> Markup {
+fn password_fields(visit: &PageContext) -> Markup {
     html! {
         div.row {
             (field(visit, "password", "Password").required().password())
@@ -178,7 +178,7 @@ fn mechanisms(user: &UserOverview) -> Markup {
     }
 }
 
-fn roles(visit: &Visit, user: &UserOverview) -> Markup {
+fn roles(visit: &PageContext, user: &UserOverview) -> Markup {
     html! {
         @if user.roles.is_empty() { (none()) }
         @for (place, role) in user.roles.iter().enumerate() {

@@ -4,9 +4,9 @@ use maud::{Markup, html};
 
 use crate::kit::charts::meter;
 use crate::kit::parts::{Tone, badge, banner, name, none, stat};
-use crate::kit::{Listing, Visit};
+use crate::kit::{Listing, PageContext};
 use ottla_admin::balancing::{BalancingReport, BrokerBalance, PartitionMove};
-use ottla_base::phrases::{byte_size, counted, grouped, time_span};
+use ottla_base::phrases::{byte_size, counted, format_duration, grouped};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 use ottla_tools::balancing::{least_time_ms, words};
 
@@ -14,12 +14,12 @@ use ottla_tools::balancing::{least_time_ms, words};
 pub(super) const MOVES_LISTED: usize = 500;
 
 /// True if the caller may start and cancel balancing runs and drains.
-pub(super) fn may_request(visit: &Visit) -> bool {
+pub(super) fn may_request(visit: &PageContext) -> bool {
     visit.caller.may_see(Operation::AlterConfigs, ResourceType::Cluster, CLUSTER_NAME)
 }
 
 /// Banners that explain why balancing is waiting or cannot complete.
-pub(super) fn hindrances(report: &BalancingReport) -> Markup {
+pub(super) fn blocker_banners(report: &BalancingReport) -> Markup {
     html! {
         div.stack {
             @if let Some(rest) = words::rest(report) { (banner(Tone::Warn, &rest, html! {})) }
@@ -46,7 +46,8 @@ pub(super) fn figures(report: &BalancingReport) -> Markup {
                 div.stats {
                     (stat("Partitions to reassign", grouped(report.partitions_left as u64), format!("{moving} active")))
                     (stat("Data to copy", byte_size(report.bytes_left), counted(report.replicas_left, "replica")))
-                    (stat("Minimum duration", time_span(least_time_ms(report)), format!("at {throttle}/s per broker")))
+                    (stat("Minimum duration", format_duration(least_time_ms(report)),
+                        format!("at {throttle}/s per broker")))
                 }
             }
         }
@@ -84,7 +85,7 @@ pub(super) fn brokers(report: &BalancingReport) -> Listing<'_, BrokerBalance> {
 }
 
 /// Tables of the active reassignments and of the first planned ones.
-pub(super) fn moves(visit: &Visit, report: &BalancingReport) -> Markup {
+pub(super) fn moves(visit: &PageContext, report: &BalancingReport) -> Markup {
     let copied = |moved: &PartitionMove| match moved.bytes {
         0 => none(),
         all => meter(moved.copied_bytes as f64 / all as f64, Tone::Plain, &byte_size(moved.copied_bytes)),
@@ -106,7 +107,7 @@ pub(super) fn moves(visit: &Visit, report: &BalancingReport) -> Markup {
     }
 }
 
-fn move_list<'a>(visit: &'a Visit, title: &'a str, moves: &'a [PartitionMove]) -> Listing<'a, PartitionMove> {
+fn move_list<'a>(visit: &'a PageContext, title: &'a str, moves: &'a [PartitionMove]) -> Listing<'a, PartitionMove> {
     Listing::titled(title, moves)
         .column(
             "Partition",

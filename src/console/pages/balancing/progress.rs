@@ -6,11 +6,11 @@ use maud::{Markup, html};
 use super::plan::{self, MOVES_LISTED, may_request};
 use crate::kit::forms::hidden;
 use crate::kit::parts::{Tone, banner, command};
-use crate::kit::{ConsolePage, MenuEntry, PageOutcome, Visit};
+use crate::kit::{ConsolePage, MenuEntry, PageContext, PageOutcome};
 use ottla_admin::balancing::{BALANCE_ENABLE, BalancingReport, BalancingRequest, BrokerBalance};
 use ottla_tools::balancing::{self, BalancingRequests, words};
 
-pub(super) async fn show(visit: Visit) -> PageOutcome {
+pub(super) async fn show(visit: PageContext) -> PageOutcome {
     let client = visit.client();
     let request = BalancingRequest { moves_named: MOVES_LISTED, ..Default::default() };
     let in_force = balancing::report(&client, &request).await?;
@@ -21,7 +21,7 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
     let brokers = if may_request(&visit) { brokers.column("", |broker| action(&visit, broker)) } else { brokers };
     let body = html! {
         div.verdict { (verdict(&visit, &report, is_idle)) }
-        (plan::hindrances(&report))
+        (plan::blocker_banners(&report))
         (plan::figures(&report))
         (brokers.render(&visit))
         (plan::moves(&visit, &report))
@@ -34,10 +34,10 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
 
 /// The status banner. If `is_idle`, the report is a preview of a run that has not been requested. The buttons are in
 /// the banner because they change with the status.
-fn verdict(visit: &Visit, report: &BalancingReport, is_idle: bool) -> Markup {
+fn verdict(visit: &PageContext, report: &BalancingReport, is_idle: bool) -> Markup {
     let has_work = report.partitions_left > 0;
     let has_obstacles = !report.obstacles.is_empty();
-    let (tone, sentence) = match BalancingRequests::of_report(report).sentence().filter(|_| !is_idle) {
+    let (tone, sentence) = match BalancingRequests::from_report(report).sentence().filter(|_| !is_idle) {
         Some(requests) => (Tone::Plain, requests),
         None if has_work && is_idle => (Tone::Plain, "The cluster is unbalanced, and balancing is not running".into()),
         None if has_work => (Tone::Plain, "The controller is balancing the cluster".into()),
@@ -47,7 +47,8 @@ fn verdict(visit: &Visit, report: &BalancingReport, is_idle: bool) -> Markup {
     let is_drained = |broker: &&BrokerBalance| broker.is_draining && broker.replicas == 0;
     let drained = Vec::from_iter(report.brokers.iter().filter(is_drained).map(|broker| broker.id));
     let details = html! {
-        p { @if is_idle && has_work { "This is a preview of a balancing run. " } (words::work_left(report)) "." }
+        p { @if is_idle && has_work { "This is a preview of a balancing run. " }
+            (words::remaining_work_text(report)) "." }
         @if !drained.is_empty() {
             p { (words::subject(&drained)) " empty and can be removed:" }
             (command(&format!("ottla drain {} --remove", words::id_list(&drained, " "))))
@@ -62,7 +63,7 @@ fn verdict(visit: &Visit, report: &BalancingReport, is_idle: bool) -> Markup {
     banner(tone, &format!("{sentence}."), details)
 }
 
-fn action(visit: &Visit, broker: &BrokerBalance) -> Markup {
+fn action(visit: &PageContext, broker: &BrokerBalance) -> Markup {
     html! {
         div.tools {
             @if broker.is_draining {

@@ -7,13 +7,13 @@ use maud::{Markup, html};
 use super::plan::{self, MOVES_LISTED, may_request};
 use crate::kit::forms::{field, hidden};
 use crate::kit::parts::card;
-use crate::kit::{ConsolePage, MenuEntry, PageFailure, PageOutcome, PageResponse, Visit};
+use crate::kit::{ConsolePage, MenuEntry, PageContext, PageFailure, PageOutcome, PageResponse};
 use ottla_admin::balancing::{BalancingReport, BalancingRequest};
-use ottla_tools::balancing::{self, Leavers, words};
+use ottla_tools::balancing::{self, DepartingNodes, words};
 
 const FACTOR_LABEL: &str = "Minimum replication factor";
 
-pub(super) async fn preview_run(visit: Visit) -> PageOutcome {
+pub(super) async fn preview_run(visit: PageContext) -> PageOutcome {
     let planned = async { Ok(balancing::plan_run(&visit.client(), factor(&visit)?, MOVES_LISTED).await?) };
     let planned: Result<_, PageFailure> = planned.await;
     let hint = "Adds replicas to every partition that is below this replication factor, including partitions of \
@@ -31,13 +31,13 @@ pub(super) async fn preview_run(visit: Visit) -> PageOutcome {
             let report = planned?;
             let effect = "The controller spreads replicas and leaders evenly across brokers.";
             let request = request_card(&visit, &report, BalancingAction { work: "run", parameter: "factor" }, effect);
-            page.body(html! { div.columns { (request) (card("Replicas", choice)) } (whole_plan(&visit, &report)) })
+            page.body(html! { div.columns { (request) (card("Replicas", choice)) } (full_plan(&visit, &report)) })
                 .show()
         }
     }
 }
 
-pub(super) async fn start_run(visit: Visit) -> PageOutcome {
+pub(super) async fn start_run(visit: PageContext) -> PageOutcome {
     let client = visit.client();
     let factor = factor(&visit)?;
     balancing::plan_run(&client, factor, 0).await?;
@@ -45,30 +45,30 @@ pub(super) async fn start_run(visit: Visit) -> PageOutcome {
     done(&visit, "Balancing run started".into())
 }
 
-pub(super) async fn cancel_run(visit: Visit) -> PageOutcome {
+pub(super) async fn cancel_run(visit: PageContext) -> PageOutcome {
     balancing::cancel_run(&visit.client()).await?;
     done(&visit, "Balancing run stopped. Completed reassignments are not reverted".into())
 }
 
-pub(super) async fn preview_drain(visit: Visit) -> PageOutcome {
+pub(super) async fn preview_drain(visit: PageContext) -> PageOutcome {
     let id = broker(&visit)?;
     let request = BalancingRequest { drain: vec![id], moves_named: MOVES_LISTED, ..BalancingRequest::default() };
     let report = balancing::report(&visit.client(), &request).await?;
-    Leavers::to_drain(&[id], &report)?;
+    DepartingNodes::to_drain(&[id], &report)?;
     let effect = "All leaders and replicas move off the broker. It receives no new replicas until the drain is \
                   cancelled.";
     let drain = BalancingAction { work: "drain", parameter: "broker" };
-    let body = html! { (request_card(&visit, &report, drain, effect)) (whole_plan(&visit, &report)) };
+    let body = html! { (request_card(&visit, &report, drain, effect)) (full_plan(&visit, &report)) };
     ConsolePage::new(MenuEntry::BALANCING, format!("Drain broker {id}")).body(body).show()
 }
 
-pub(super) async fn start_drain(visit: Visit) -> PageOutcome {
+pub(super) async fn start_drain(visit: PageContext) -> PageOutcome {
     let id = broker(&visit)?;
     balancing::start_drain(&visit.client(), &[id]).await?;
     done(&visit, format!("Started draining broker {id}"))
 }
 
-pub(super) async fn cancel_drain(visit: Visit) -> PageOutcome {
+pub(super) async fn cancel_drain(visit: PageContext) -> PageOutcome {
     let id = broker(&visit)?;
     balancing::cancel_drain(&visit.client(), &[id]).await?;
     done(&visit, format!("Broker {id} is no longer draining. Completed reassignments are not reverted"))
@@ -82,10 +82,10 @@ struct BalancingAction {
 }
 
 /// A card with the button that starts `action`.
-fn request_card(visit: &Visit, report: &BalancingReport, action: BalancingAction, effect: &str) -> Markup {
+fn request_card(visit: &PageContext, report: &BalancingReport, action: BalancingAction, effect: &str) -> Markup {
     let BalancingAction { work, parameter } = action;
     let body = html! {
-        p { (effect) " " (words::work_left(report)) "." }
+        p { (effect) " " (words::remaining_work_text(report)) "." }
         @if may_request(visit) {
             form.row method="post" action=(visit.link(&["balancing", work])) {
                 (hidden(parameter, visit.text(parameter)))
@@ -99,18 +99,18 @@ fn request_card(visit: &Visit, report: &BalancingReport, action: BalancingAction
     card("Summary", body)
 }
 
-fn whole_plan(visit: &Visit, report: &BalancingReport) -> Markup {
-    html! { (plan::hindrances(report)) (plan::brokers(report).render(visit)) (plan::moves(visit, report)) }
+fn full_plan(visit: &PageContext, report: &BalancingReport) -> Markup {
+    html! { (plan::blocker_banners(report)) (plan::brokers(report).render(visit)) (plan::moves(visit, report)) }
 }
 
-fn done(visit: &Visit, notice: String) -> PageOutcome {
+fn done(visit: &PageContext, notice: String) -> PageOutcome {
     PageResponse::done(visit.link(&["balancing"]), notice)
 }
 
-fn factor(visit: &Visit) -> Result<Option<u16>, PageFailure> {
+fn factor(visit: &PageContext) -> Result<Option<u16>, PageFailure> {
     Ok(visit.number("factor", FACTOR_LABEL)?.map(NonZeroU16::get))
 }
 
-fn broker(visit: &Visit) -> Result<i32, PageFailure> {
+fn broker(visit: &PageContext) -> Result<i32, PageFailure> {
     visit.number("broker", "Broker")?.ok_or_else(|| PageFailure::invalid("The broker ID is missing"))
 }

@@ -5,13 +5,13 @@ use maud::{Markup, html};
 use super::shared::{connect_client, connector_link, error_page, health_badge, selected_cluster, state_badge};
 use crate::kit::forms::hidden;
 use crate::kit::parts::{Tone, banner, card, empty, name, none, properties};
-use crate::kit::{ConsolePage, Listing, MenuEntry, PageFailure, PageOutcome, PageResponse, Visit};
+use crate::kit::{ConsolePage, Listing, MenuEntry, PageContext, PageFailure, PageOutcome, PageResponse};
 use ottla_admin::connect::{ConnectorAction, ConnectorDetails, ConnectorSetting, ConnectorStatus, HIDDEN};
 use ottla_base::phrases::{grouped, printable};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 use ottla_tools::connect::{ConnectorFailure, change_summary, failures};
 
-pub(super) async fn show(visit: Visit) -> PageOutcome {
+pub(super) async fn show(visit: PageContext) -> PageOutcome {
     let described = async { connect_client(&visit).await?.describe(selected_cluster(&visit), name_of(&visit)).await };
     let details = match described.await {
         Ok(details) => details,
@@ -32,15 +32,15 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
     ConsolePage::new(MenuEntry::CONNECT, &status.name).summary(summary).body(body).live().show()
 }
 
-pub(super) async fn pause(visit: Visit) -> PageOutcome {
+pub(super) async fn pause(visit: PageContext) -> PageOutcome {
     change(&visit, ConnectorAction::Pause).await
 }
 
-pub(super) async fn resume(visit: Visit) -> PageOutcome {
+pub(super) async fn resume(visit: PageContext) -> PageOutcome {
     change(&visit, ConnectorAction::Resume).await
 }
 
-pub(super) async fn restart(visit: Visit) -> PageOutcome {
+pub(super) async fn restart(visit: PageContext) -> PageOutcome {
     let action =
         match visit.text("scope") {
             "all" => ConnectorAction::Restart,
@@ -52,7 +52,7 @@ pub(super) async fn restart(visit: Visit) -> PageOutcome {
     change(&visit, action).await
 }
 
-async fn change(visit: &Visit, action: ConnectorAction) -> PageOutcome {
+async fn change(visit: &PageContext, action: ConnectorAction) -> PageOutcome {
     let changed = async { connect_client(visit).await?.change(selected_cluster(visit), name_of(visit), action).await };
     match changed.await {
         Ok(change) => {
@@ -63,11 +63,11 @@ async fn change(visit: &Visit, action: ConnectorAction) -> PageOutcome {
     }
 }
 
-fn name_of(visit: &Visit) -> &str {
+fn name_of(visit: &PageContext) -> &str {
     visit.exact("name").unwrap_or_default()
 }
 
-fn buttons(visit: &Visit, status: &ConnectorStatus) -> Markup {
+fn buttons(visit: &PageContext, status: &ConnectorStatus) -> Markup {
     let is_paused = ["PAUSED", "STOPPED"].contains(&status.instance.state.as_str());
     let (page, label) = if is_paused { ("resume", "Resume") } else { ("pause", "Pause") };
     html! {
@@ -80,7 +80,7 @@ fn buttons(visit: &Visit, status: &ConnectorStatus) -> Markup {
     }
 }
 
-fn restart_form(visit: &Visit, status: &ConnectorStatus, scope: &str, button: Markup) -> Markup {
+fn restart_form(visit: &PageContext, status: &ConnectorStatus, scope: &str, button: Markup) -> Markup {
     let link = connector_link(visit, "restart", &status.cluster, &status.name);
     html! { form method="post" action=(link) { (hidden("scope", scope)) (button) } }
 }
@@ -98,7 +98,7 @@ fn failure_banner(failure: &ConnectorFailure<'_>) -> Markup {
     banner(Tone::Bad, &failure.title(), details)
 }
 
-fn tasks(visit: &Visit, status: &ConnectorStatus, may_alter: bool) -> Markup {
+fn tasks(visit: &PageContext, status: &ConnectorStatus, may_alter: bool) -> Markup {
     let mut table = Listing::titled("Tasks", &status.tasks)
         .column("Task", |task| task.id)
         .column("State", |task| state_badge(&task.instance.state))
@@ -112,7 +112,7 @@ fn tasks(visit: &Visit, status: &ConnectorStatus, may_alter: bool) -> Markup {
     table.column("Worker", |task| name(&task.instance.worker)).or_else(empty("No tasks", html! {})).render(visit)
 }
 
-fn overview(visit: &Visit, status: &ConnectorStatus) -> Markup {
+fn overview(visit: &PageContext, status: &ConnectorStatus) -> Markup {
     let mut rows = vec![
         ("Type", name(&status.kind)),
         ("Class", status.class.as_deref().map_or_else(none, name)),
@@ -126,7 +126,7 @@ fn overview(visit: &Visit, status: &ConnectorStatus) -> Markup {
     card("Connector", properties(rows))
 }
 
-fn topics(visit: &Visit, details: &ConnectorDetails) -> Markup {
+fn topics(visit: &PageContext, details: &ConnectorDetails) -> Markup {
     let mut table = Listing::titled("Topics", &details.topics).column("Topic", |topic| {
         html! { span.folded { a href=(visit.topic_link(&topic.name)) { (name(&topic.name)) } } }
     });

@@ -6,12 +6,12 @@ use maud::{Markup, html};
 
 use super::shared::{capitalized, connect_client, connector_link, error_page, health_badge, selected_cluster};
 use crate::kit::parts::{Tone, banner, command, empty, name};
-use crate::kit::{ConsolePage, ListQuery, Listing, MenuEntry, PageOutcome, Visit};
+use crate::kit::{ConsolePage, ListQuery, Listing, MenuEntry, PageContext, PageOutcome};
 use ottla_admin::connect::{ConnectorList, ConnectorStatus};
 use ottla_base::phrases::{counted, grouped};
 use ottla_tools::connect::ConnectError;
 
-pub(super) async fn show(visit: Visit) -> PageOutcome {
+pub(super) async fn show(visit: PageContext) -> PageOutcome {
     let page = ConsolePage::new(MenuEntry::CONNECT, "Kafka Connect");
     let connect = match connect_client(&visit).await {
         Ok(connect) => connect,
@@ -61,7 +61,7 @@ fn summary(list: &ConnectorList) -> Markup {
     }
 }
 
-fn cluster_links(visit: &Visit, clusters: &[String]) -> Markup {
+fn cluster_links(visit: &PageContext, clusters: &[String]) -> Markup {
     let selected = selected_cluster(visit).unwrap_or_default();
     let choices = std::iter::once(("", "All clusters")).chain(clusters.iter().map(|it| (it.as_str(), it.as_str())));
     html! {
@@ -74,7 +74,7 @@ fn cluster_links(visit: &Visit, clusters: &[String]) -> Markup {
 
 /// Returns the groups whose lag to fetch. Each costs a request, so only the rows on this page are included, unless the
 /// list is sorted by lag.
-fn groups_to_measure(visit: &Visit, list: &ConnectorList, has_several: bool) -> BTreeSet<String> {
+fn groups_to_measure(visit: &PageContext, list: &ConnectorList, has_several: bool) -> BTreeSet<String> {
     let rows: Vec<&ConnectorStatus> = match ListQuery::new(visit, None).sort.trim_start_matches('-') {
         "lag" => list.connectors.iter().collect(),
         _ => table(visit, list, has_several).shown(visit),
@@ -83,7 +83,7 @@ fn groups_to_measure(visit: &Visit, list: &ConnectorList, has_several: bool) -> 
 }
 
 /// The state comes second, so that a phone shows it without scrolling.
-fn table<'a>(visit: &'a Visit, list: &'a ConnectorList, has_several: bool) -> Listing<'a, ConnectorStatus> {
+fn table<'a>(visit: &'a PageContext, list: &'a ConnectorList, has_several: bool) -> Listing<'a, ConnectorStatus> {
     let mut table = Listing::new("Connectors", &list.connectors)
         .searched(|it| {
             format!("{} {} {} {} {}", it.name, it.cluster, it.kind, it.health(), it.class.as_deref().unwrap_or(""))

@@ -3,22 +3,22 @@
 use maud::{Markup, html};
 
 use crate::kit::parts::{Tone, badge};
-use crate::kit::{ConsolePage, Link, MenuEntry, PageFailure, PageOutcome, Visit};
+use crate::kit::{ConsolePage, Link, MenuEntry, PageContext, PageFailure, PageOutcome};
 use ottla_admin::connect::{ConnectorHealth, WORKER_ERROR};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
 use ottla_tools::connect::{ConnectClient, ConnectError};
 
-pub(super) async fn connect_client(visit: &Visit) -> Result<ConnectClient, ConnectError> {
+pub(super) async fn connect_client(visit: &PageContext) -> Result<ConnectClient, ConnectError> {
     ConnectClient::through(&visit.client(), BrokerId(visit.state.node)).await
 }
 
-pub(super) fn selected_cluster(visit: &Visit) -> Option<&str> {
+pub(super) fn selected_cluster(visit: &PageContext) -> Option<&str> {
     visit.exact("cluster").filter(|cluster| !cluster.is_empty())
 }
 
 /// A link to a connector's page or form. The name goes into the query string, where browsers leave it unchanged.
-pub(super) fn connector_link(visit: &Visit, page: &str, cluster: &str, name: &str) -> Link {
+pub(super) fn connector_link(visit: &PageContext, page: &str, cluster: &str, name: &str) -> Link {
     visit.link(&["connect", page]).with("cluster", cluster).with("name", name)
 }
 
@@ -43,7 +43,7 @@ pub(super) fn state_badge(state: &str) -> Markup {
 
 /// Renders a Connect error. The console's generic server error page would blame the Kafka cluster for a worker's
 /// failure.
-pub(super) fn error_page(visit: &Visit, error: ConnectError) -> PageOutcome {
+pub(super) fn error_page(visit: &PageContext, error: ConnectError) -> PageOutcome {
     let status = match &error {
         ConnectError::Client(error) => return Err(error.clone().into()),
         ConnectError::Disabled | ConnectError::Rejected(ErrorCode::ResourceNotFound, _) => 404,

@@ -8,24 +8,24 @@ use maud::{Markup, html};
 
 use crate::kit::forms::hidden;
 use crate::kit::parts::{Tone, banner, empty, moment, name};
-use crate::kit::{ConsolePage, Link, Listing, MenuEntry, PageOutcome, Visit};
+use crate::kit::{ConsolePage, Link, Listing, MenuEntry, PageContext, PageOutcome};
 use crate::pages::records::partition_count;
 use ottla_base::phrases::{counted, grouped, printable};
-use ottla_tools::redrive::{CauseCount, LetterCause, LetterSurvey, RedrivePlan, survey};
+use ottla_tools::redrive::{CauseCount, DeadLetterSummary, LetterCause, RedrivePlan, survey};
 use ottla_web::{Operation, ResourceType};
 
-const SURVEY_TIME_MAX: Duration = Duration::from_secs(3);
+const SCAN_TIME_MAX: Duration = Duration::from_secs(3);
 
-pub(super) fn causes_link(visit: &Visit, topic: &str) -> Link {
+pub(super) fn causes_link(visit: &PageContext, topic: &str) -> Link {
     visit.link(&["dead-letters", "topic"]).with("name", topic)
 }
 
-pub(super) async fn show(visit: Visit) -> PageOutcome {
+pub(super) async fn show(visit: PageContext) -> PageOutcome {
     let topic = visit.text("name");
     let (client, _permit) = visit.reader()?;
     let plan = RedrivePlan { again: visit.flag("again"), ..RedrivePlan::of(topic) };
     let count = partition_count(&client, topic).await?;
-    let found = survey(&client, &plan, count, client.env().now() + SURVEY_TIME_MAX).await?;
+    let found = survey(&client, &plan, count, client.env().now() + SCAN_TIME_MAX).await?;
     let may_redrive = found.letters() > 0 && visit.caller.may_see(Operation::Read, ResourceType::Group, &plan.memory);
     let body = html! {
         (notes(&plan, &found))
@@ -44,7 +44,7 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
     };
     let summary = html! {
         (counted(found.letters(), "record"))
-        @if !plan.again && !found.is_memory_hidden { " pending" }
+        @if !plan.again && !found.is_progress_hidden { " pending" }
         @if !found.causes.is_empty() { ", with " (counted(found.causes.len(), "cause")) }
         @if found.sent_before > 0 { "; " (grouped(found.sent_before)) " already redriven" }
     };
@@ -59,7 +59,7 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
     ConsolePage::new(MenuEntry::DEAD_LETTERS, topic).summary(summary).actions(actions).body(body).show()
 }
 
-fn table(visit: &Visit, found: &LetterSurvey, may_redrive: bool) -> Markup {
+fn table(visit: &PageContext, found: &DeadLetterSummary, may_redrive: bool) -> Markup {
     let mut rows: Vec<(&LetterCause, &CauseCount)> = found.causes.iter().collect();
     rows.sort_by_key(|(_, count)| Reverse(count.letters));
     let letters = visit.link(&["topics", visit.text("name"), "records"]);
@@ -103,7 +103,7 @@ fn table(visit: &Visit, found: &LetterSurvey, may_redrive: bool) -> Markup {
         .render(visit)
 }
 
-fn notes(plan: &RedrivePlan, found: &LetterSurvey) -> Markup {
+fn notes(plan: &RedrivePlan, found: &DeadLetterSummary) -> Markup {
     html! {
         @if found.unread > 0 {
             (banner(Tone::Warn, &format!("Timed out while counting dead-letter records, with {} \
@@ -113,7 +113,7 @@ fn notes(plan: &RedrivePlan, found: &LetterSurvey) -> Markup {
             }))
         }
         @if found.others > 0 { p.muted { "Not shown: " (counted(found.others, "record")) " with other causes." } }
-        @if found.is_memory_hidden {
+        @if found.is_progress_hidden {
             p.muted {
                 "The counts may include records that were already resent, because you cannot see the offsets of the \
                  consumer group that tracks redrive progress. For accurate counts, you need Describe permission on \

@@ -15,33 +15,33 @@ use tokio::sync::watch;
 use super::causes::causes_link;
 use crate::kit::forms::{field, hidden};
 use crate::kit::parts::{Tone, banner, card, name};
-use crate::kit::{ConsolePage, Listing, MenuEntry, PageFailure, PageOutcome, PageResponse, PageUpdate, Visit};
+use crate::kit::{ConsolePage, Listing, MenuEntry, PageContext, PageFailure, PageOutcome, PageResponse, PageUpdate};
 use crate::pages::records::partition_count;
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_base::phrases::{counted, grouped};
-use ottla_tools::redrive::{RedrivePlan, RedriveProgress, RedriveReport, RedriveScope, run_as};
+use ottla_tools::redrive::{RedrivePlan, RedriveProgress, RedriveReport, RedriveScope, run_scoped};
 use ottla_web::{Operation, ResourceType};
 
 const DRY_RUN_TIME_MAX: Duration = Duration::from_secs(10);
 /// The time limit of a run for a browser without JavaScript, which waits without progress updates.
-const SILENT_TIME_MAX: Duration = Duration::from_secs(20);
-const UPDATE_EVERY: Duration = Duration::from_millis(200);
+const NO_SCRIPT_TIME_MAX: Duration = Duration::from_secs(20);
+const UPDATE_INTERVAL: Duration = Duration::from_millis(200);
 const REASONS_SHOWN_MAX: usize = 20;
 
 /// The report of a run, and the error if it ended early.
-type RedriveEnd = (RedriveReport, Result<(), String>);
+type RedriveResult = (RedriveReport, Result<(), String>);
 
-pub(super) async fn preview(visit: Visit) -> PageOutcome {
+pub(super) async fn preview(visit: PageContext) -> PageOutcome {
     let (plan, scope) = requested(&visit).await?;
     let plan = RedrivePlan { is_dry_run: true, ..plan };
     let (client, _permit) = visit.reader()?;
     let deadline = client.env().now() + DRY_RUN_TIME_MAX;
     let mut unread = 0;
     let mut watch = |progress: RedriveProgress| {
-        unread = progress.total - progress.looked_at;
+        unread = progress.total - progress.scanned_offsets;
         if client.env().now() < deadline { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     };
-    let (report, ended) = Box::pin(run_as(&client, &plan, &scope, &mut watch)).await;
+    let (report, ended) = Box::pin(run_scoped(&client, &plan, &scope, &mut watch)).await;
     let page =
         ConsolePage::new(MenuEntry::DEAD_LETTERS, "Redrive").below(&plan.topic, causes_link(&visit, &plan.topic));
     if let Err(why) = ended {
@@ -66,7 +66,7 @@ pub(super) async fn preview(visit: Visit) -> PageOutcome {
         .show()
 }
 
-pub(super) async fn send(visit: Visit) -> PageOutcome {
+pub(super) async fn send(visit: PageContext) -> PageOutcome {
     let (plan, scope) = requested(&visit).await?;
     let count = visit.number::<u64>("count", "Count")?.filter(|_| scope.offsets.is_some());
     let count = count.ok_or_else(|| PageFailure::invalid("Preview the redrive before you start it"))?;
@@ -76,7 +76,7 @@ pub(super) async fn send(visit: Visit) -> PageOutcome {
     let env = client.env().clone();
     let back = causes_link(&visit, &plan.topic);
     let principal = visit.caller.name();
-    let deadline = (!visit.wants_updates).then(|| env.now() + SILENT_TIME_MAX);
+    let deadline = (!visit.wants_updates).then(|| env.now() + NO_SCRIPT_TIME_MAX);
     let (teller, progress) = watch::channel(0);
     // Run in a separate task, because a dropped request could otherwise be cancelled between sending records and saving
     // progress.
@@ -89,7 +89,7 @@ pub(super) async fn send(visit: Visit) -> PageOutcome {
                 ControlFlow::Continue(())
             }
         };
-        let (report, ended) = Box::pin(run_as(&client, &plan, &scope, &mut watch)).await;
+        let (report, ended) = Box::pin(run_scoped(&client, &plan, &scope, &mut watch)).await;
         let topic = &plan.topic;
         let to = &plan.to;
         let sent = report.sent();
@@ -110,7 +110,7 @@ pub(super) async fn send(visit: Visit) -> PageOutcome {
         };
     }
     let changes = stream::unfold((progress, env), move |(mut progress, env)| async move {
-        env.sleep(UPDATE_EVERY).await;
+        env.sleep(UPDATE_INTERVAL).await;
         progress.changed().await.ok()?;
         let sent = *progress.borrow_and_update();
         let shown = html! {
@@ -131,7 +131,7 @@ pub(super) async fn send(visit: Visit) -> PageOutcome {
 
 /// Parses the plan and scope from the request, and checks that the caller may read the dead-letter records and save
 /// progress.
-async fn requested(visit: &Visit) -> Result<(RedrivePlan, RedriveScope), PageFailure> {
+async fn requested(visit: &PageContext) -> Result<(RedrivePlan, RedriveScope), PageFailure> {
     let topic = visit.text("name");
     let to = Some(visit.text("to")).filter(|to| !to.is_empty()).map(str::to_owned);
     let mut plan = RedrivePlan { to, again: visit.flag("again"), is_from_console: true, ..RedrivePlan::of(topic) };
@@ -162,7 +162,7 @@ fn parse_offsets(text: &str) -> Option<BTreeMap<PartitionIndex, Range<Offset>>> 
 }
 
 /// The hidden fields that both forms pass on.
-fn choice(visit: &Visit) -> Markup {
+fn choice(visit: &PageContext) -> Markup {
     html! { (hidden("name", visit.text("name"))) @for id in visit.query.all("cause") { (hidden("cause", id)) } }
 }
 
@@ -187,7 +187,7 @@ fn reasons(report: &RedriveReport) -> Markup {
     }
 }
 
-fn sources(visit: &Visit, report: &RedriveReport) -> Markup {
+fn sources(visit: &PageContext, report: &RedriveReport) -> Markup {
     let rows: Vec<_> = report.topics().iter().filter(|(_, counts)| counts.sent + counts.refused > 0).collect();
     let table = Listing::new("Sources", &rows)
         .column("Source", |(topic, _)| name(topic))
@@ -197,7 +197,7 @@ fn sources(visit: &Visit, report: &RedriveReport) -> Markup {
     html! { @if !rows.is_empty() { (table.render(visit)) } }
 }
 
-fn options(visit: &Visit) -> Markup {
+fn options(visit: &PageContext) -> Markup {
     let form = html! {
         form.stack {
             (choice(visit))
@@ -211,7 +211,7 @@ fn options(visit: &Visit) -> Markup {
     card("Options", form)
 }
 
-fn confirmation(visit: &Visit, plan: &RedrivePlan, report: &RedriveReport) -> Markup {
+fn confirmation(visit: &PageContext, plan: &RedrivePlan, report: &RedriveReport) -> Markup {
     let sources = report.topics().iter().filter(|(_, counts)| counts.sent > 0);
     let mut targets = sources.map(|(source, _)| plan.to.as_ref().unwrap_or(source));
     if let Some(denied) = targets.find(|topic| !visit.caller.may_see(Operation::Write, ResourceType::Topic, topic)) {
@@ -242,7 +242,7 @@ fn confirmation(visit: &Visit, plan: &RedrivePlan, report: &RedriveReport) -> Ma
     }
 }
 
-fn outcome((report, ended): &RedriveEnd, count: u64) -> (Tone, String) {
+fn outcome((report, ended): &RedriveResult, count: u64) -> (Tone, String) {
     let sent = format!("{} of {} sent", grouped(report.sent()), counted(count, "record"));
     match ended {
         Err(why) => (Tone::Bad, format!("{sent}. The redrive failed: {why}")),

@@ -8,31 +8,31 @@ use maud::{Markup, html};
 use super::causes::causes_link;
 use crate::kit::forms::field;
 use crate::kit::parts::{Tone, banner, card, empty, name};
-use crate::kit::{ConsolePage, Listing, MenuEntry, PageOutcome, Visit};
+use crate::kit::{ConsolePage, Listing, MenuEntry, PageContext, PageOutcome};
 use ottla_base::phrases::{counted, grouped};
-use ottla_client::{KafkaClient, PartitionName, RetryPolicy, TopicDescription, Visible};
+use ottla_client::{IsolationLevel, KafkaClient, PartitionName, RetryPolicy, TopicDescription};
 
 const GROUPS_SHOWN_MAX: usize = 3;
 
-struct LetterTopic {
+struct DeadLetterTopicRow {
     name: String,
     /// The share groups that use this topic as their dead-letter topic.
     groups: Vec<String>,
     offsets: Option<u64>,
 }
 
-pub(super) async fn list(visit: Visit) -> PageOutcome {
+pub(super) async fn list(visit: PageContext) -> PageOutcome {
     let client = visit.client();
     let (topics, named) = join(client.describe_topics(None, false), client.dead_letter_topics()).await;
     let failure = named.as_ref().err().map(|error| String::from(error.clone()));
     let mut topics = topics?;
     let mut named = named.unwrap_or_default();
-    topics.retain(|topic| named.contains_key(&topic.name) || has_usual_name(&topic.name));
+    topics.retain(|topic| named.contains_key(&topic.name) || has_dlq_name(&topic.name));
     let offsets = offset_counts(&client, &topics).await;
     let rows = topics.iter().map(|TopicDescription { name, .. }| {
         let groups = named.remove(name).unwrap_or_default();
         let offsets = offsets.get(name).copied().flatten();
-        LetterTopic { name: name.clone(), groups, offsets }
+        DeadLetterTopicRow { name: name.clone(), groups, offsets }
     });
     let mut rows: Vec<_> = rows.collect();
     rows.sort_by_key(|row| row.offsets == Some(0));
@@ -74,7 +74,7 @@ pub(super) async fn list(visit: Visit) -> PageOutcome {
         .show()
 }
 
-fn found_by(visit: &Visit, groups: &[String]) -> Markup {
+fn found_by(visit: &PageContext, groups: &[String]) -> Markup {
     html! {
         @if groups.is_empty() { span.muted { "topic name" } } @else { span.muted { "share group " } }
         @for group in groups.iter().take(GROUPS_SHOWN_MAX) { a href=(visit.group_link(group)) { (name(group)) } " " }
@@ -84,7 +84,7 @@ fn found_by(visit: &Visit, groups: &[String]) -> Markup {
 
 /// True for conventional names, such as `dlq.orders`, `orders.DLT`, `orders-dlt`, `ordersDLQ` and
 /// `connect-dead-letters`.
-fn has_usual_name(topic: &str) -> bool {
+fn has_dlq_name(topic: &str) -> bool {
     let lower = topic.to_ascii_lowercase();
     lower.contains("dlq")
         || lower.split(['.', '-', '_']).any(|word| word == "dlt")
@@ -99,8 +99,11 @@ async fn offset_counts(client: &KafkaClient, topics: &[TopicDescription]) -> BTr
     }
     let [starts, ends] = [-2, -1].map(|time| names.iter().map(|name| (name.clone(), time)).collect());
     let client = client.with_retries(RetryPolicy::NEVER);
-    let (starts, ends) =
-        join(client.offsets_at(&starts, Visible::Committed), client.offsets_at(&ends, Visible::Committed)).await;
+    let (starts, ends) = join(
+        client.offsets_at(&starts, IsolationLevel::Committed),
+        client.offsets_at(&ends, IsolationLevel::Committed),
+    )
+    .await;
     let mut counts = BTreeMap::new();
     for ((name, start), end) in starts.into_iter().zip(ends.into_values()) {
         let sum = counts.entry(name.topic).or_insert(Some(0));
@@ -117,7 +120,7 @@ mod tests {
     #[test]
     fn the_usual_names_are_known() {
         let usual = ["dlq.orders", "orders.DLT", "orders-dlt", "ordersDLQ", "connect-dead-letters", "a_DeadLetter"];
-        assert_eq!(usual.map(has_usual_name), [true; 6]);
-        assert_eq!(["orders", "handltime", "orders-retry-0", "letters"].map(has_usual_name), [false; 4]);
+        assert_eq!(usual.map(has_dlq_name), [true; 6]);
+        assert_eq!(["orders", "handltime", "orders-retry-0", "letters"].map(has_dlq_name), [false; 4]);
     }
 }

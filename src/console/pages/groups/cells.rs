@@ -3,28 +3,28 @@
 use maud::{Markup, html};
 
 use crate::kit::parts::{Tone, badge, none};
-use crate::kit::{ConsolePage, Link, MenuEntry, PageFailure, Visit};
+use crate::kit::{ConsolePage, Link, MenuEntry, PageContext, PageFailure};
 use ottla_admin::delays::ShareProblem;
 use ottla_admin::groups::{GroupLag, LagTrend};
 use ottla_base::error::ErrorCode;
 use ottla_tools::groups::{GroupChangeError, GroupReport, is_rebalancing};
 
 /// The group ID from the request. It may be empty or begin with whitespace.
-pub(super) fn group_id(visit: &Visit) -> &str {
+pub(super) fn group_id(visit: &PageContext) -> &str {
     visit.exact("id").unwrap_or_default()
 }
 
 /// A link to the `reset` or `delete` page of the requested group.
-pub(super) fn action_link(visit: &Visit, action: &str) -> Link {
+pub(super) fn action_link(visit: &PageContext, action: &str) -> Link {
     visit.link(&["groups", action]).with("id", group_id(visit))
 }
 
 /// Creates a page with a breadcrumb to the requested group.
-pub(super) fn action_page(visit: &Visit, title: &str) -> ConsolePage {
+pub(super) fn action_page(visit: &PageContext, title: &str) -> ConsolePage {
     ConsolePage::new(MenuEntry::GROUPS, title).below(group_id(visit), visit.group_link(group_id(visit)))
 }
 
-pub(super) async fn named_report(visit: &Visit) -> Result<GroupReport, PageFailure> {
+pub(super) async fn requested_report(visit: &PageContext) -> Result<GroupReport, PageFailure> {
     let id = group_id(visit);
     GroupReport::of(&visit.client(), id).await?.ok_or_else(|| PageFailure::not_found(format!("Group {id} not found")))
 }

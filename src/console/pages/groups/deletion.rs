@@ -2,18 +2,18 @@
 
 use maud::{Markup, html};
 
-use super::cells::{action_link, action_page, group_id, named_report};
+use super::cells::{action_link, action_page, group_id, requested_report};
 use crate::kit::parts::{Tone, banner, name};
-use crate::kit::{ConsolePage, Listing, PageFailure, PageOutcome, PageResponse, Visit};
+use crate::kit::{ConsolePage, Listing, PageContext, PageFailure, PageOutcome, PageResponse};
 use ottla_base::phrases::{counted, grouped};
 use ottla_security::acl::{Operation, ResourceType};
 use ottla_tools::groups::{GroupChangeError, GroupReport, ReportedPartition, delete_group, delete_offsets};
 
-pub(super) async fn preview(visit: Visit) -> PageOutcome {
+pub(super) async fn preview(visit: PageContext) -> PageOutcome {
     page(&visit).await?.show()
 }
 
-pub(super) async fn apply(visit: Visit) -> PageOutcome {
+pub(super) async fn apply(visit: PageContext) -> PageOutcome {
     let id = group_id(&visit);
     let topic = visit.text("topic");
     let done = match topic {
@@ -27,7 +27,7 @@ pub(super) async fn apply(visit: Visit) -> PageOutcome {
     }
 }
 
-async fn delete_topic(visit: &Visit, topic: &str) -> Result<(), GroupChangeError> {
+async fn delete_topic(visit: &PageContext, topic: &str) -> Result<(), GroupChangeError> {
     let client = visit.client();
     let group = client.describe_any_group(group_id(visit)).await?.ok_or(GroupChangeError::NoSuchGroup)?.listing;
     let names = Vec::from_iter(client.offsets_of_group(&group).await?.into_keys().filter(|name| name.topic == topic));
@@ -37,8 +37,8 @@ async fn delete_topic(visit: &Visit, topic: &str) -> Result<(), GroupChangeError
     delete_offsets(&client, &group, &names).await
 }
 
-async fn page(visit: &Visit) -> Result<ConsolePage, PageFailure> {
-    let mut report = named_report(visit).await?;
+async fn page(visit: &PageContext) -> Result<ConsolePage, PageFailure> {
+    let mut report = requested_report(visit).await?;
     let topic = visit.text("topic");
     report.partitions.retain(|it| it.committed.is_some() && (topic.is_empty() || it.topic == topic));
     if !topic.is_empty() && report.partitions.is_empty() {
@@ -76,7 +76,7 @@ async fn page(visit: &Visit) -> Result<ConsolePage, PageFailure> {
 
 /// A table of the group's topics. If `offers_each` is true, each topic that no member consumes has a link that deletes
 /// only its offsets.
-fn topics(visit: &Visit, report: &GroupReport, offers_each: bool) -> Markup {
+fn topics(visit: &PageContext, report: &GroupReport, offers_each: bool) -> Markup {
     let topics: Vec<&[ReportedPartition]> = report.partitions.chunk_by(|one, next| one.topic == next.topic).collect();
     let table = Listing::titled("Offsets", &topics)
         .column("Topic", |partitions| name(&partitions[0].topic))

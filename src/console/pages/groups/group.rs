@@ -2,22 +2,22 @@
 
 use maud::{Markup, html};
 
-use super::cells::{action_link, named_report, state_badge, trend_badge};
-use crate::kit::charts::{Curve, TimeAxis, ValueAxis, chart};
+use super::cells::{action_link, requested_report, state_badge, trend_badge};
+use crate::kit::charts::{ChartSeries, TimeAxis, ValueAxis, chart};
 use crate::kit::parts::{Tone, badge, banner, command, empty, moment, name, none, stat};
-use crate::kit::{ConsolePage, Listing, MenuEntry, PageOutcome, Visit};
+use crate::kit::{ConsolePage, Listing, MenuEntry, PageContext, PageOutcome};
 use crate::pages::transactions;
 use ottla_admin::groups::{GroupOverview, LAG_HISTORY_STEP_MS, Rebalance};
 use ottla_base::ids::WallMillis;
-use ottla_base::phrases::{counted, grouped, time_span};
+use ottla_base::phrases::{counted, format_duration, grouped};
 use ottla_client::diagnostics::lag_history;
 use ottla_security::acl::{Operation, ResourceType};
 use ottla_tools::groups::{
     BacklogKeys, GroupFinding, GroupHealth, GroupReport, RecordPosition, rebalance_details, type_name,
 };
 
-pub(super) async fn show(visit: Visit) -> PageOutcome {
-    let mut report = named_report(&visit).await?;
+pub(super) async fn show(visit: PageContext) -> PageOutcome {
+    let mut report = requested_report(&visit).await?;
     report.backlog_keys = backlog_keys(&visit, &report).await;
     let group = &report.overview;
     let topics = report.topics();
@@ -52,7 +52,7 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
     ConsolePage::new(MenuEntry::GROUPS, &group.group).summary(summary).actions(actions).body(body).live().show()
 }
 
-async fn backlog_keys(visit: &Visit, report: &GroupReport) -> BacklogKeys {
+async fn backlog_keys(visit: &PageContext, report: &GroupReport) -> BacklogKeys {
     let Some(partition) = report.partition_to_sample() else { return BacklogKeys::NoHotKey };
     if !visit.caller.may_see(Operation::Read, ResourceType::Topic, &partition.topic) {
         return BacklogKeys::Denied;
@@ -63,7 +63,7 @@ async fn backlog_keys(visit: &Visit, report: &GroupReport) -> BacklogKeys {
     }
 }
 
-fn finding_banner(visit: &Visit, finding: &GroupFinding) -> Markup {
+fn finding_banner(visit: &PageContext, finding: &GroupFinding) -> Markup {
     let tone = match finding.health {
         GroupHealth::Well => Tone::Good,
         GroupHealth::Neutral => Tone::Plain,
@@ -94,9 +94,9 @@ fn figures(report: &GroupReport, now_ms: WallMillis) -> Markup {
     html! {
         div.stats {
             (stat("Lag", shown(offsets), html! { "offsets" @if !trend.is_empty() { ", " (trend) } }))
-            (stat("Time lag", shown(lag.time_ms.map(time_span)), "age of the oldest unread record"))
+            (stat("Time lag", shown(lag.time_ms.map(format_duration)), "age of the oldest unread record"))
             @let limit = if lag.deletion_ms.is_some() { setting } else { "no expiry detected" };
-            (stat("Unread records expire in", shown(lag.deletion_ms.map(time_span)), limit))
+            (stat("Unread records expire in", shown(lag.deletion_ms.map(format_duration)), limit))
             (stat("Members", grouped(*members as u64), counted(*recent_rebalances, "rebalance") + " in the last hour"))
         }
         @if let Some(retries) = &report.retries {
@@ -118,11 +118,12 @@ fn lag_graph(mut history: Vec<(WallMillis, i64)>, current: Option<i64>, now_ms: 
     history.extend(current.map(|lag| (now_ms, lag)));
     let Some((first_ms, _)) = history.first() else { return html! {} };
     let time = TimeAxis { during: (*first_ms).min(now_ms - 300_000)..now_ms, step_ms: LAG_HISTORY_STEP_MS };
-    let curve = Curve { name: "offsets", points: history.iter().map(|(at_ms, lag)| (*at_ms, *lag as f64)).collect() };
+    let curve =
+        ChartSeries { name: "offsets", points: history.iter().map(|(at_ms, lag)| (*at_ms, *lag as f64)).collect() };
     chart("Lag over time", &time, &[curve], ValueAxis { unit: |lag| grouped(lag as i64), base: 1000.0 })
 }
 
-fn partitions(visit: &Visit, report: &GroupReport) -> Markup {
+fn partitions(visit: &PageContext, report: &GroupReport) -> Markup {
     let offset = if report.overview.group_type == "share" { "Start offset" } else { "Committed offset" };
     let left_out = html! {
         @if report.partitions_left_out > 0 {
@@ -130,15 +131,15 @@ fn partitions(visit: &Visit, report: &GroupReport) -> Markup {
         }
     };
     Listing::titled("Partitions", &report.partitions)
-        .searched(|it| format!("{}-{} {}", it.topic, it.partition, report.readers_of(it).unwrap_or_default()))
+        .searched(|it| format!("{}-{} {}", it.topic, it.partition, report.consumers_of(it).unwrap_or_default()))
         .column("Topic", |it| html! { a href=(visit.first_tab_link(&it.topic)) { (name(&it.topic)) } })
         .sorted(|a, b| a.topic.cmp(&b.topic))
         .number("Partition", |it| Some(it.partition), |index| index)
-        .column("Consumer", |it| report.readers_of(it).map_or_else(none, |readers| name(&readers)))
+        .column("Consumer", |it| report.consumers_of(it).map_or_else(none, |readers| name(&readers)))
         .number(offset, |it| it.committed, grouped)
         .number("End offset", |it| it.end, grouped)
         .number("Lag", |it| it.lag.offsets, grouped)
-        .number("Time lag", |it| it.lag.time_ms, time_span)
+        .number("Time lag", |it| it.lag.time_ms, format_duration)
         .column("Trend", |it| trend_badge(&it.lag))
         .tools(left_out)
         .or_else(empty(
@@ -148,7 +149,7 @@ fn partitions(visit: &Visit, report: &GroupReport) -> Markup {
         .render(visit)
 }
 
-fn members(visit: &Visit, report: &GroupReport) -> Markup {
+fn members(visit: &PageContext, report: &GroupReport) -> Markup {
     Listing::titled("Members", &report.assignments)
         .column("Client", |member| {
             html! {
@@ -167,7 +168,7 @@ fn members(visit: &Visit, report: &GroupReport) -> Markup {
         .render(visit)
 }
 
-fn rebalances(visit: &Visit, report: &GroupReport) -> Markup {
+fn rebalances(visit: &PageContext, report: &GroupReport) -> Markup {
     let now_ms = visit.now_ms();
     let since = match report.counted_since_ms {
         Some(since_ms) => html! { "The coordinator started tracking rebalances " (moment(since_ms, now_ms)) "." },

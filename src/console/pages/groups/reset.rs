@@ -5,14 +5,14 @@
 
 use maud::{Markup, html};
 
-use super::cells::{action_link, action_page, group_id, named_report};
+use super::cells::{action_link, action_page, group_id, requested_report};
 use crate::kit::forms::{field, hidden};
 use crate::kit::parts::{Tone, banner, card, name};
-use crate::kit::{Listing, PageFailure, PageOutcome, PageResponse, Visit};
+use crate::kit::{Listing, PageContext, PageFailure, PageOutcome, PageResponse};
 use ottla_base::phrases::{counted, grouped};
 use ottla_security::acl::{Operation, ResourceType};
 use ottla_tools::groups::{
-    GroupChangeError, GroupReport, OffsetMove, ResetPlan, ResetTarget, TopicChoice, apply_reset, plan_reset,
+    GroupChangeError, GroupOffsetChange, GroupReport, ResetPlan, ResetTarget, TopicSelector, apply_reset, plan_reset,
 };
 
 const TITLE: &str = "Reset offsets";
@@ -25,8 +25,8 @@ const TARGETS: [(&str, &str); 6] = [
     ("group", "Another group's offsets"),
 ];
 
-pub(super) async fn preview(visit: Visit) -> PageOutcome {
-    let report = named_report(&visit).await?;
+pub(super) async fn preview(visit: PageContext) -> PageOutcome {
+    let report = requested_report(&visit).await?;
     let page = action_page(&visit, TITLE);
     if visit.text("to").is_empty() {
         let busy = GroupChangeError::HasMembers { state: String::new(), members: report.overview.members };
@@ -43,23 +43,23 @@ pub(super) async fn preview(visit: Visit) -> PageOutcome {
     .show()
 }
 
-pub(super) async fn apply(visit: Visit) -> PageOutcome {
-    let changes: Option<Vec<_>> = visit.text("plan").split(' ').map(read_move).collect();
+pub(super) async fn apply(visit: PageContext) -> PageOutcome {
+    let changes: Option<Vec<_>> = visit.text("plan").split(' ').map(parse_offset_move).collect();
     let changes =
         changes.ok_or_else(|| PageFailure::invalid("The form contains no valid offsets. Preview the reset first"))?;
     let id = group_id(&visit);
-    let report = named_report(&visit).await?;
+    let report = requested_report(&visit).await?;
     if let Err(why) = apply_reset(&visit.client(), id, &changes).await {
         return action_page(&visit, TITLE).body(form(&visit, &report)).failed(&why.into()).show();
     }
     PageResponse::done(visit.group_link(id), format!("Reset offsets for {}", counted(changes.len(), "partition")))
 }
 
-async fn planned(visit: &Visit) -> Result<ResetPlan, PageFailure> {
+async fn planned(visit: &PageContext) -> Result<ResetPlan, PageFailure> {
     let chosen = match (visit.text("topic"), visit.text("partitions")) {
         ("", "") => None,
         ("", _) => return Err(PageFailure::invalid("Select a topic before you enter partitions")),
-        (topic, "") => Some(TopicChoice { topic: topic.to_owned(), partitions: None }),
+        (topic, "") => Some(TopicSelector { topic: topic.to_owned(), partitions: None }),
         (topic, partitions) => {
             let choice = format!("{topic}:{partitions}").parse();
             Some(choice.map_err(|why| PageFailure::invalid(format!("Partitions: {why}")))?)
@@ -68,7 +68,7 @@ async fn planned(visit: &Visit) -> Result<ResetPlan, PageFailure> {
     Ok(plan_reset(&visit.client(), group_id(visit), chosen.as_slice(), &target(visit)?).await?)
 }
 
-fn target(visit: &Visit) -> Result<ResetTarget, PageFailure> {
+fn target(visit: &PageContext) -> Result<ResetTarget, PageFailure> {
     let value = visit.text("value");
     let expected = |what: &str| PageFailure::invalid(format!("Value: expected {what}"));
     match visit.text("to") {
@@ -90,7 +90,7 @@ fn target(visit: &Visit) -> Result<ResetTarget, PageFailure> {
     }
 }
 
-fn form(visit: &Visit, report: &GroupReport) -> Markup {
+fn form(visit: &PageContext, report: &GroupReport) -> Markup {
     let topics = report.topics();
     let topic = field(visit, "topic", "Topic");
     let options = [("", "All of the group's topics")].into_iter().chain(topics.iter().map(|topic| (*topic, *topic)));
@@ -112,7 +112,7 @@ fn form(visit: &Visit, report: &GroupReport) -> Markup {
     card("New offsets", body)
 }
 
-fn shown(visit: &Visit, plan: &ResetPlan) -> Markup {
+fn shown(visit: &PageContext, plan: &ResetPlan) -> Markup {
     let signed = |shift: i64| format!("{}{}", if shift > 0 { "+" } else { "" }, grouped(shift));
     let table = Listing::titled("Preview", &plan.partitions)
         .column("Topic", |planned| name(&planned.change.topic))
@@ -147,15 +147,15 @@ fn shown(visit: &Visit, plan: &ResetPlan) -> Markup {
 }
 
 /// Encodes an offset change, such as `orders:0:17:5`. Topic names contain neither colons nor spaces.
-fn written(OffsetMove { topic, partition, from, to }: &OffsetMove) -> String {
+fn written(GroupOffsetChange { topic, partition, from, to }: &GroupOffsetChange) -> String {
     format!("{topic}:{partition}:{}:{to}", from.map(|from| from.to_string()).unwrap_or_default())
 }
 
-fn read_move(word: &str) -> Option<OffsetMove> {
+fn parse_offset_move(word: &str) -> Option<GroupOffsetChange> {
     let [topic, partition, from, to] = word.split(':').collect::<Vec<_>>()[..] else { return None };
     let from = if from.is_empty() { None } else { Some(from.parse().ok()?) };
     let to = to.parse().ok().filter(|to| *to >= 0)?;
-    Some(OffsetMove { topic: topic.to_owned(), partition: partition.parse().ok()?, from, to })
+    Some(GroupOffsetChange { topic: topic.to_owned(), partition: partition.parse().ok()?, from, to })
 }
 
 #[cfg(test)]
@@ -165,11 +165,11 @@ mod tests {
     #[test]
     fn a_change_comes_back_from_the_form_as_it_was_shown() {
         for from in [None, Some(0), Some(i64::MAX)] {
-            let change = OffsetMove { topic: "a.b".into(), partition: 3, from, to: i64::MAX };
-            assert_eq!(read_move(&written(&change)), Some(change));
+            let change = GroupOffsetChange { topic: "a.b".into(), partition: 3, from, to: i64::MAX };
+            assert_eq!(parse_offset_move(&written(&change)), Some(change));
         }
         for wrong in ["", "t:0:1", "t:0:1:-1", "t:0:x:1", "t:0:1:2:3"] {
-            assert_eq!(read_move(wrong), None, "{wrong}");
+            assert_eq!(parse_offset_move(wrong), None, "{wrong}");
         }
     }
 }

@@ -5,21 +5,21 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 
-use super::controls::{choice_form, records_page};
+use super::controls::{records_page, selection_form};
 use super::merge::{OffsetRanges, offset_count};
-use super::scan::{RecordScan, RecordSieve, ScanLimits, filter_of};
+use super::scan::{RecordMatcher, RecordScan, ScanLimits, filter_of};
 use super::search;
-use super::selection::{RecordSelection, chosen_link, order_of, partition_count};
+use super::selection::{RecordSelection, order_of, partition_count, selection_link};
 use super::table::{gaps, make_row, record_table};
 use super::window::ScanOrder;
 use crate::kit::parts::{command, empty};
-use crate::kit::{Link, PageFailure, PageOutcome, Visit};
+use crate::kit::{Link, PageContext, PageFailure, PageOutcome};
 use ottla_base::ids::Offset;
-use ottla_base::phrases::{counted, grouped, shell_word};
+use ottla_base::phrases::{counted, grouped, shell_quote};
 
 const PAGE: ScanLimits = ScanLimits { rows: 50, bytes: 512 << 20, time: Duration::from_secs(5) };
 
-pub(super) async fn show(visit: Visit) -> PageOutcome {
+pub(super) async fn show(visit: PageContext) -> PageOutcome {
     let count = partition_count(&visit.client(), &visit.parameters[0]).await?;
     let list = match filter_of(&visit) {
         Ok(Some(filter)) if visit.wants_updates => return search::updates(visit, count, filter).await,
@@ -28,7 +28,7 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
         Err(failure) => Err(failure),
     };
     let page = records_page(&visit);
-    let form = Box::pin(choice_form(&visit, count)).await;
+    let form = Box::pin(selection_form(&visit, count)).await;
     match list {
         Ok(list) => page.body(html! { (form) (list) }).show(),
         Err(failure) if failure.status == 403 => Err(failure),
@@ -36,11 +36,11 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
     }
 }
 
-async fn list(visit: &Visit, count: usize) -> Result<Markup, PageFailure> {
+async fn list(visit: &PageContext, count: usize) -> Result<Markup, PageFailure> {
     let client = visit.client();
     let order = order_of(visit);
     let selection = RecordSelection::of(visit, &client, count).await?;
-    let _turn = visit.turn_for_records().await;
+    let _turn = visit.acquire_record_permit().await;
     // A page starts at the position given in its link, so it may have to be read in the reverse of its display order.
     let direction = match (visit.text("after"), visit.text("before")) {
         ("", "") => order,
@@ -48,7 +48,7 @@ async fn list(visit: &Visit, count: usize) -> Result<Markup, PageFailure> {
         (_, "") => ScanOrder::OldestFirst,
         _ => order,
     };
-    let sieve = RecordSieve::for_list(visit, &client, None).await?;
+    let sieve = RecordMatcher::for_list(visit, &client, None).await?;
     let mut scan = RecordScan::new(&sieve, &selection.ranges, direction, PAGE.rows, make_row);
     let mut rows = scan.collect(PAGE).await?;
     if direction != order {
@@ -75,10 +75,10 @@ async fn list(visit: &Visit, count: usize) -> Result<Markup, PageFailure> {
 }
 
 /// Links to the pages before and after the displayed offsets, in the list's sort order.
-fn pager(visit: &Visit, selection: &RecordSelection, shown: &OffsetRanges, order: ScanOrder) -> Markup {
+fn pager(visit: &PageContext, selection: &RecordSelection, shown: &OffsetRanges, order: ScanOrder) -> Markup {
     let link = |name, edge: fn(&Range<Offset>) -> Offset, is_beyond: fn(&Offset, &Offset) -> bool| {
         let has_more = shown.values().zip(selection.chosen.values()).any(|(at, all)| is_beyond(&edge(all), &edge(at)));
-        has_more.then(|| chosen_link(visit, &[]).with(name, selection.places(shown, edge)))
+        has_more.then(|| selection_link(visit, &[]).with(name, selection.places(shown, edge)))
     };
     let older = ("Older", link("before", |range| range.start, Offset::lt));
     let newer = ("Newer", link("after", |range| range.end, Offset::gt));
@@ -87,7 +87,7 @@ fn pager(visit: &Visit, selection: &RecordSelection, shown: &OffsetRanges, order
         ScanOrder::OldestFirst => ("Oldest", [older, newer]),
     };
     html! {
-        @if sides[0].1.is_some() { a.button.small.quiet href=(chosen_link(visit, &[])) { (first) } }
+        @if sides[0].1.is_some() { a.button.small.quiet href=(selection_link(visit, &[])) { (first) } }
         @for (name, link) in &sides { @if let Some(link) = link { a.button.small href=(link) { (name) } } }
     }
 }
@@ -106,8 +106,8 @@ fn extent(selection: &RecordSelection) -> String {
     }
 }
 
-fn nothing(visit: &Visit, selection: &RecordSelection) -> Markup {
-    let line = format!("echo hello | ottla produce {}", shell_word(&visit.parameters[0]));
+fn nothing(visit: &PageContext, selection: &RecordSelection) -> Markup {
+    let line = format!("echo hello | ottla produce {}", shell_quote(&visit.parameters[0]));
     let why = |title, why| empty(title, html! { p { (why) } });
     if !selection.failures.is_empty() || selection.unstable > 0 && offset_count(&selection.stored) == 0 {
         why("No records to show", "See the notice above for details.")

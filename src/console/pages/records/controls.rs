@@ -3,13 +3,13 @@
 use maud::{Markup, html};
 
 use super::columns::{COLUMNS_MAX, FieldColumns};
-use super::filter::{CONDITIONS, PLACES, TESTS, is_condition};
+use super::filter::{CONDITIONS, FILTER_TARGETS, OPERATORS, is_condition};
 use super::formats::PartFormat;
 use super::protobuf;
-use super::selection::{MERGED_MAX, chosen_link, records_link};
+use super::selection::{MERGED_MAX, records_link, selection_link};
 use crate::kit::forms::{field, hidden};
 use crate::kit::parts::{Tone, banner, icon, name};
-use crate::kit::{ConsolePage, Visit};
+use crate::kit::{ConsolePage, PageContext};
 use crate::pages::topics::topic_page;
 use ottla_base::phrases::printable;
 use ottla_tools::records::KeyOrValue;
@@ -20,11 +20,12 @@ const CALENDAR: &str = "M4 4.5h12v12H4zm0 4h12M7 2.5v3.5m6-3.5v3.5";
 const CHIPS_SHOWN_MAX: usize = 12;
 
 /// The layout of the tab, with the buttons that lead to its other pages.
-pub(super) fn records_page(visit: &Visit) -> ConsolePage {
+pub(super) fn records_page(visit: &PageContext) -> ConsolePage {
     let topic = &*visit.parameters[0];
     let may = |operation| visit.caller.may_see(operation, ResourceType::Topic, topic);
-    let live = ["from", "until", "order"].iter().fold(chosen_link(visit, &["live"]), |link, name| link.with(name, ""));
-    let download = chosen_link(visit, &["download"]);
+    let live =
+        ["from", "until", "order"].iter().fold(selection_link(visit, &["live"]), |link, name| link.with(name, ""));
+    let download = selection_link(visit, &["download"]);
     topic_page(visit, topic, "records").actions(html! {
         @if may(Operation::Read) {
             a.button href=(live) { "Live tail" }
@@ -47,7 +48,7 @@ pub(super) fn records_page(visit: &Visit) -> ConsolePage {
 }
 
 /// The form that selects records from a topic with `count` partitions and controls how they are displayed.
-pub(super) async fn choice_form(visit: &Visit, count: usize) -> Markup {
+pub(super) async fn selection_form(visit: &PageContext, count: usize) -> Markup {
     let topic = &*visit.parameters[0];
     let cause = visit.text("cause");
     let unfiltered = records_link(visit, topic, &[]);
@@ -82,7 +83,7 @@ pub(super) async fn choice_form(visit: &Visit, count: usize) -> Markup {
                 @for fields in protobuf_fields { (fields) }
                 div.row {
                     button { "Apply" }
-                    @if chosen_link(visit, &[]).with("order", "").parameters() != unfiltered.parameters() {
+                    @if selection_link(visit, &[]).with("order", "").parameters() != unfiltered.parameters() {
                         a.button.quiet href=(unfiltered) { "Clear" }
                     }
                     // On a phone, the style sheet hides the other fields until this is checked.
@@ -103,7 +104,7 @@ pub(super) async fn choice_form(visit: &Visit, count: usize) -> Markup {
 }
 
 /// A link for each chosen or suggested field, which removes or adds its column. The page keeps its position.
-pub(super) fn column_choice(visit: &Visit, columns: &FieldColumns) -> Markup {
+pub(super) fn column_picker(visit: &PageContext, columns: &FieldColumns) -> Markup {
     let chosen = columns.names();
     let suggested = columns.suggested();
     let offered: Vec<_> = suggested.iter().filter(|field| !chosen.contains(&field.as_str())).collect();
@@ -143,16 +144,16 @@ pub(super) fn column_choice(visit: &Visit, columns: &FieldColumns) -> Markup {
 
 /// Renders the search conditions from index `at` onwards. Each one after the last condition in use is collapsed under
 /// "Add condition".
-fn conditions(visit: &Visit, at: usize) -> Markup {
+fn conditions(visit: &PageContext, at: usize) -> Markup {
     let Some(&[text, place, named, test]) = CONDITIONS.get(at) else { return html! {} };
     let [text_label, place_label, name_label, test_label] = ["Search", "Search in", "Name", "Operator"]
         .map(|label| if at == 0 { label.to_owned() } else { format!("{label} (condition {})", at + 1) });
     let rows = html! {
         div.filters.condition.further-condition[at > 0] {
             @if at > 0 { span.muted { "and" } }
-            (field(visit, place, &place_label).select(PLACES))
+            (field(visit, place, &place_label).select(FILTER_TARGETS))
             (field(visit, named, &name_label).placeholder("Field or header name").suggestions("fields").text())
-            (field(visit, test, &test_label).select(TESTS))
+            (field(visit, test, &test_label).select(OPERATORS))
             (field(visit, text, &text_label).placeholder("Text, number or time").search())
         }
         (conditions(visit, at + 1))
@@ -162,7 +163,7 @@ fn conditions(visit: &Visit, at: usize) -> Markup {
 }
 
 /// A text field with a button that opens the browser's date picker. The script copies the choice into the field.
-fn time_field(visit: &Visit, name: &str, label: &str, placeholder: &str) -> Markup {
+fn time_field(visit: &PageContext, name: &str, label: &str, placeholder: &str) -> Markup {
     html! {
         div.time-field {
             (field(visit, name, label).placeholder(placeholder).text())

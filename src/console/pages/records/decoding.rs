@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 use super::formats::PartFormat;
 use super::schema_choice::decoder_of;
-use crate::kit::{Link, PageFailure, Visit};
+use crate::kit::{Link, PageContext, PageFailure};
 use ottla_records::Record;
 use ottla_registry::{FoundSchema, Framed, RegistrySnapshot, SchemaRef, SchemaWorker};
 use ottla_schemas::{JsonStyle, SchemaType, WorkBudget};
@@ -55,7 +55,7 @@ pub(super) fn stored_part(record: &Record, part: KeyOrValue) -> Option<&Bytes> {
     if part == KeyOrValue::Key { record.key.as_ref() } else { record.value.as_ref() }
 }
 
-pub(in crate::pages) fn subject_link(visit: &Visit, subject: &str) -> Link {
+pub(in crate::pages) fn subject_link(visit: &PageContext, subject: &str) -> Link {
     visit.link(&["schemas", "subject"]).with("name", subject)
 }
 
@@ -77,7 +77,7 @@ impl DecodedPart {
 
 impl PartDecoder {
     /// Creates a decoder that knows the schemas of all records stored before this call.
-    pub(super) async fn new(visit: &Visit, topic: &str) -> Result<PartDecoder, PageFailure> {
+    pub(super) async fn new(visit: &PageContext, topic: &str) -> Result<PartDecoder, PageFailure> {
         let formats = PartFormat::parse(|name| visit.text(name)).map_err(PageFailure::invalid)?;
         let registry = visit.registry();
         let schemas = match visit.state.env.timeout(REGISTRY_TIMEOUT, registry.snapshot(&visit.caller)).await {
@@ -165,7 +165,7 @@ impl PartDecoder {
             return plain(None);
         }
         let Ok(framed) = Framed::parse(stored, header) else { return plain(None) };
-        let is_meant = framed.is_deliberate();
+        let is_meant = framed.is_unambiguous();
         let schema = match &self.schemas {
             Ok(Some(schemas)) => self.find(schemas, part, framed.schema),
             Ok(None) => return plain(None),

@@ -8,7 +8,7 @@ use maud::{Markup, html};
 
 use super::values::clock;
 use super::window::ScannedRecord;
-use crate::kit::Visit;
+use crate::kit::PageContext;
 use crate::kit::parts::{Tone, badge, name};
 use ottla_admin::delays::{DelayedPartition, DelaysRequest};
 use ottla_base::ids::WallMillis;
@@ -34,7 +34,7 @@ pub(super) struct DelayTopic {
 impl DelayTopic {
     /// Loads the state of a delay topic, or returns `None` for any other topic. The leaders are not contacted if the
     /// topic's settings show that it is not a delay topic.
-    pub(super) async fn load(visit: &Visit, client: &KafkaClient) -> Option<DelayTopic> {
+    pub(super) async fn load(visit: &PageContext, client: &KafkaClient) -> Option<DelayTopic> {
         let topic = &visit.parameters[0];
         let mut target = None;
         if visit.caller.may_see(Operation::DescribeConfigs, ResourceType::Topic, topic)
@@ -51,7 +51,7 @@ impl DelayTopic {
     }
 
     /// The line above a list of records.
-    pub(super) fn notice(&self, visit: &Visit) -> Markup {
+    pub(super) fn notice(&self, visit: &PageContext) -> Markup {
         html! {
             p {
                 (badge(Tone::Plain, "Delay topic")) " Due records are delivered to "

@@ -16,13 +16,13 @@ use super::decoding::{DecodedPart, stored_part};
 use super::formats::PartFormat;
 use super::merge::OffsetRanges;
 use super::record::{requested_record, too_large};
-use super::scan::{RecordScan, RecordSieve, ScanLimits, filter_of};
+use super::scan::{RecordMatcher, RecordScan, ScanLimits, filter_of};
 use super::selection::{RecordSelection, partition_count};
 use super::window::{ScanOrder, ScannedRecord};
-use crate::kit::{PageFailure, PageOutcome, PageResponse, Visit};
+use crate::kit::{PageContext, PageFailure, PageOutcome, PageResponse};
 use ottla_registry::{SchemaRef, SchemaWorker};
 use ottla_tools::records::json_text::is_json;
-use ottla_tools::records::{CsvLayout, DecodedField, KeyOrValue, ShownRecord, write_decoded_line};
+use ottla_tools::records::{CsvLayout, DecodedField, KeyOrValue, StoredRecordRef, write_decoded_line};
 
 const CHUNK: ScanLimits = ScanLimits { rows: 10_000, bytes: 1, time: Duration::ZERO };
 /// Memory use as a multiple of the record size: the record, its output line with up to six bytes per input byte, and
@@ -31,11 +31,11 @@ const LINE_COPIES: usize = 10;
 /// A chunk ends with the line that reaches this size, because a small record can be huge when it is decoded.
 const CHUNK_BYTES: usize = 1 << 20;
 /// How long a download that has already started waits for memory, so that it slows down instead of failing.
-const LATER_MEMORY_WAIT: Duration = Duration::from_secs(100);
+const RESUME_MEMORY_WAIT: Duration = Duration::from_secs(100);
 
 /// A download that reads partitions one after another, so that only one fetch's records are in memory at a time.
 struct RangeDownload {
-    sieve: Arc<RecordSieve>,
+    matcher: Arc<RecordMatcher>,
     later: OffsetRanges,
     scan: Option<RecordScan<ScannedRecord>>,
     /// Records that were read but not yet written.
@@ -50,7 +50,7 @@ enum DownloadFormat {
     Csv(CsvLayout),
 }
 
-pub(super) async fn lines(visit: Visit) -> PageOutcome {
+pub(super) async fn lines(visit: PageContext) -> PageOutcome {
     let topic = &*visit.parameters[0];
     let filter = filter_of(&visit)?;
     let (client, permit) = visit.reader()?;
@@ -70,21 +70,21 @@ pub(super) async fn lines(visit: Visit) -> PageOutcome {
         _ => format!("{topic}.{extension}"),
     };
     selection.ranges.retain(|_, range| !range.is_empty());
-    let sieve = RecordSieve::new(&visit, &client, topic, filter).await?;
+    let matcher = RecordMatcher::new(&visit, &client, topic, filter).await?;
     let format = Arc::new(match visit.flag("decode") {
-        _ if is_csv => DownloadFormat::Csv(CsvLayout::new(&sieve.columns.names(), false)),
+        _ if is_csv => DownloadFormat::Csv(CsvLayout::new(&matcher.columns.names(), false)),
         true => DownloadFormat::Decoded,
         false => DownloadFormat::Raw,
     });
     if !matches!(*format, DownloadFormat::Raw)
-        && let Some(why) = sieve.decoder.proto_decoders.iter().flatten().find_map(|decoder| decoder.as_ref().err())
+        && let Some(why) = matcher.decoder.proto_decoders.iter().flatten().find_map(|decoder| decoder.as_ref().err())
     {
         return Err(PageFailure::invalid(format!("Cannot decode the records as Protobuf: {why}")));
     }
     let header = if let DownloadFormat::Csv(layout) = &*format { Some(Bytes::from(layout.header())) } else { None };
     let begin = || {
         Box::new(RangeDownload {
-            sieve: Arc::clone(&sieve),
+            matcher: Arc::clone(&matcher),
             later: selection.ranges.clone(),
             scan: None,
             pending: VecDeque::new(),
@@ -108,7 +108,7 @@ pub(super) async fn lines(visit: Visit) -> PageOutcome {
     })
 }
 
-pub(super) async fn bytes(visit: Visit) -> PageOutcome {
+pub(super) async fn bytes(visit: PageContext) -> PageOutcome {
     let part = KeyOrValue::BOTH.into_iter().find(|part| part.name() == visit.parameters[3]);
     let part = part.ok_or_else(|| PageFailure::not_found("Invalid download link: it must end in /key or /value"))?;
     let (_, permit) = visit.reader()?;
@@ -125,20 +125,20 @@ pub(super) async fn bytes(visit: Visit) -> PageOutcome {
 fn write_line(
     out: &mut Vec<u8>,
     record: &ScannedRecord,
-    sieve: &RecordSieve,
+    matcher: &RecordMatcher,
     format: &DownloadFormat,
     worker: &mut SchemaWorker,
 ) -> Result<(), PageFailure> {
     let named = || format!("The record at offset {} of partition {}", record.offset, record.partition);
-    let content = record.content.as_ref().ok_or_else(|| too_large(&named(), sieve))?;
+    let content = record.content.as_ref().ok_or_else(|| too_large(&named(), matcher))?;
     let parts = match format {
         DownloadFormat::Raw => [None, None],
-        _ => KeyOrValue::BOTH.map(|part| sieve.decoder.decode(content, part, worker)),
+        _ => KeyOrValue::BOTH.map(|part| matcher.decoder.decode(content, part, worker)),
     };
-    let shown = ShownRecord::new(&sieve.topic, record.partition, &record.batch, content);
+    let shown = StoredRecordRef::new(&matcher.topic, record.partition, &record.batch, content);
     if let DownloadFormat::Csv(layout) = format {
         let [key, value] = parts.each_ref().map(|part| part.as_ref().map(|part| &part.bytes[..]));
-        layout.write(out, &ShownRecord { key, value, ..shown });
+        layout.write(out, &StoredRecordRef { key, value, ..shown });
     } else {
         write_decoded_line(out, &shown, |part| parts[part as usize].as_ref().map(line_field));
     }
@@ -178,15 +178,15 @@ impl RangeDownload {
             let Some(records) = self.read().await? else { return Ok(None) };
             self.pending = records.into();
         }
-        let sieve = Arc::clone(&self.sieve);
+        let matcher = Arc::clone(&self.matcher);
         let format = Arc::clone(&self.format);
         let mut pending = std::mem::take(&mut self.pending);
-        let written = self.sieve.registry.work_in_turn(move |worker| {
+        let written = self.matcher.registry.work_exclusive(move |worker| {
             let mut lines = Vec::new();
             while lines.len() < CHUNK_BYTES
                 && let Some(record) = pending.pop_front()
             {
-                write_line(&mut lines, &record, &sieve, &format, worker)?;
+                write_line(&mut lines, &record, &matcher, &format, worker)?;
             }
             lines.shrink_to_fit();
             Ok::<_, PageFailure>((lines, pending))
@@ -201,13 +201,13 @@ impl RangeDownload {
         if self.scan.as_ref().is_none_or(|scan| scan.windows.is_spent()) {
             let ranges = self.later.pop_first().map(|next| OffsetRanges::from([next]));
             let begin =
-                |ranges| RecordScan::new(&self.sieve, &ranges, ScanOrder::OldestFirst, CHUNK.rows, |it, _, _| it);
+                |ranges| RecordScan::new(&self.matcher, &ranges, ScanOrder::OldestFirst, CHUNK.rows, |it, _, _| it);
             self.scan = ranges.map(begin);
         }
         let Some(scan) = &mut self.scan else { return Ok(None) };
         scan.copies = LINE_COPIES;
         if std::mem::replace(&mut self.has_begun, true) {
-            scan.memory_wait = LATER_MEMORY_WAIT;
+            scan.memory_wait = RESUME_MEMORY_WAIT;
         }
         let records = scan.advance(CHUNK).await?;
         if let Some(why) = scan.failures.pop() {

@@ -10,10 +10,10 @@ use bytes::Bytes;
 use super::decoding::stored_part;
 use super::record::requested_record;
 use super::values::as_text;
-use crate::kit::{PageFailure, Visit};
-use ottla_base::phrases::{byte_size, is_deceptive, printable};
+use crate::kit::{PageContext, PageFailure};
+use ottla_base::phrases::{byte_size, is_unsafe_char, printable};
 use ottla_records::Header;
-use ottla_registry::{FoundSchema, Framed, WantedSchema};
+use ottla_registry::{FoundSchema, Framed, SchemaSelector};
 use ottla_schemas::JsonStyle;
 use ottla_tools::records::KeyOrValue;
 use ottla_tools::records::json_text::indented;
@@ -45,9 +45,9 @@ pub(super) struct DraftPart {
 
 impl RecordDraft {
     /// Creates a draft from the record that the `copy` parameter identifies. Returns `None` without that parameter.
-    pub(super) async fn of_copy(visit: &Visit) -> Result<Option<RecordDraft>, PageFailure> {
+    pub(super) async fn from_copy(visit: &PageContext) -> Result<Option<RecordDraft>, PageFailure> {
         let Some((partition, offset)) = visit.text("copy").split_once('.') else { return Ok(None) };
-        let _turn = visit.turn_for_records().await;
+        let _turn = visit.acquire_record_permit().await;
         let (record, content, sieve) = requested_record(visit, partition, offset).await?;
         let registry = visit.registry();
         let draft = registry.work(move |worker| {
@@ -80,7 +80,7 @@ impl RecordDraft {
     }
 
     /// Creates a draft with examples of the schemas that the request selects, or else of the topic's own schemas.
-    pub(super) async fn of_examples(visit: &Visit, subjects: &[String]) -> RecordDraft {
+    pub(super) async fn from_examples(visit: &PageContext, subjects: &[String]) -> RecordDraft {
         let mut draft = RecordDraft::default();
         let registry = visit.registry();
         let now_s = visit.now_ms() / 1000;
@@ -90,7 +90,7 @@ impl RecordDraft {
             if !subjects.iter().any(|known| known == subject) {
                 continue;
             }
-            let Ok(schema) = registry.find(&visit.caller, WantedSchema::Version { subject, version: None }).await
+            let Ok(schema) = registry.find(&visit.caller, SchemaSelector::Version { subject, version: None }).await
             else {
                 continue;
             };
@@ -134,7 +134,7 @@ impl DraftPart {
     }
 
     /// The Protobuf message types of its schema.
-    pub(super) async fn messages(&self, visit: &Visit) -> Vec<String> {
+    pub(super) async fn messages(&self, visit: &PageContext) -> Vec<String> {
         let Some(schema) = self.schema.clone().filter(|_| !self.message.is_empty()) else { return Vec::new() };
         let parsed =
             visit.registry().work(move |worker| worker.parsed(&schema).map(|parsed| parsed.message_types())).await;
@@ -145,7 +145,7 @@ impl DraftPart {
 
 /// Returns the bytes as text, if a browser would submit that text unchanged.
 fn editable(bytes: &[u8]) -> Option<&str> {
-    let is_kept = |text: &&str| !text.contains(|c| is_deceptive(c) && c != '\n' && c != '\t');
+    let is_kept = |text: &&str| !text.contains(|c| is_unsafe_char(c) && c != '\n' && c != '\t');
     as_text(bytes).filter(|text| text.len() <= SHOWN_BYTES_MAX).filter(is_kept)
 }
 

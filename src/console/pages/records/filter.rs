@@ -13,8 +13,8 @@ use ottla_base::ids::WallMillis;
 use ottla_records::Header;
 use ottla_schemas::JsonStyle;
 use ottla_tools::records::json_text::any_at;
-use ottla_tools::records::{FilterTest, KeyOrValue, TypeMismatch, field_path};
-use ottla_tools::redrive::LetterOrigin;
+use ottla_tools::records::{FilterPredicate, KeyOrValue, TypeMismatch, field_path};
+use ottla_tools::redrive::DeadLetterOrigin;
 
 const TEXT_BYTES_MAX: usize = 1024;
 /// The parameter names of each condition: its text, where to search, the header or field name, and its operator.
@@ -27,9 +27,9 @@ pub(super) const CONDITIONS: [[&str; 4]; 5] = [
 ];
 
 /// The values of the parameters `in` and `match`, with their labels.
-pub(super) const PLACES: [(&str, &str); 5] =
+pub(super) const FILTER_TARGETS: [(&str, &str); 5] =
     [("", "Anywhere"), ("key", "Key"), ("value", "Value"), ("header", "Header"), ("json", "Field")];
-pub(super) const TESTS: [(&str, &str); 7] = [
+pub(super) const OPERATORS: [(&str, &str); 7] = [
     ("", "contains"),
     ("equals", "equals"),
     ("regex", "matches regex"),
@@ -51,12 +51,12 @@ pub(super) struct RecordFilter {
 
 #[derive(Clone, Debug)]
 struct FilterCondition {
-    place: FilterPlace,
-    test: FilterTest,
+    place: FilterTarget,
+    test: FilterPredicate,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum FilterPlace {
+enum FilterTarget {
     Anywhere,
     Part(KeyOrValue),
     /// The value of a header with this name; of any header if it is empty.
@@ -89,7 +89,7 @@ impl RecordFilter {
         Ok((!conditions.is_empty() || cause.is_some()).then_some(RecordFilter { conditions, cause, stored_key: None }))
     }
 
-    pub(super) fn of_stored_key(key: Bytes) -> RecordFilter {
+    pub(super) fn from_stored_key(key: Bytes) -> RecordFilter {
         RecordFilter { conditions: Vec::new(), cause: None, stored_key: Some(key) }
     }
 
@@ -105,7 +105,7 @@ impl RecordFilter {
             let slot = &mut known[which as usize][usize::from(style == JsonStyle::Exact)];
             slot.get_or_insert_with(|| part(which, style)).clone()
         };
-        if self.cause.is_some_and(|id| LetterOrigin::read(headers).cause().id() != id) {
+        if self.cause.is_some_and(|id| DeadLetterOrigin::read(headers).cause().id() != id) {
             return Ok(false);
         }
         for condition in &self.conditions {
@@ -120,8 +120,8 @@ impl RecordFilter {
     /// The regex that locates a match within the key or value.
     pub(super) fn marker(&self, part: KeyOrValue) -> Option<&Regex> {
         self.conditions.iter().find_map(|condition| match (&condition.place, &condition.test) {
-            (FilterPlace::Anywhere, FilterTest::Finds(pattern)) => Some(pattern),
-            (FilterPlace::Part(searched), FilterTest::Finds(pattern)) if *searched == part => Some(pattern),
+            (FilterTarget::Anywhere, FilterPredicate::Finds(pattern)) => Some(pattern),
+            (FilterTarget::Part(searched), FilterPredicate::Finds(pattern)) if *searched == part => Some(pattern),
             _ => None,
         })
     }
@@ -129,7 +129,7 @@ impl RecordFilter {
     /// The key, if the search is for one exact key.
     pub(super) fn exact_key(&self) -> Option<&str> {
         self.conditions.iter().find_map(|condition| match (&condition.place, &condition.test) {
-            (FilterPlace::Part(KeyOrValue::Key), FilterTest::Equals(key)) => Some(key.text()),
+            (FilterTarget::Part(KeyOrValue::Key), FilterPredicate::Equals(key)) => Some(key.text()),
             _ => None,
         })
     }
@@ -140,21 +140,22 @@ impl FilterCondition {
         if text.len().max(name.len()) > TEXT_BYTES_MAX {
             return Err(format!("The 'Search' and 'Name' fields are each limited to {TEXT_BYTES_MAX} bytes"));
         }
-        if TESTS.iter().all(|(known, _)| *known != test) {
+        if OPERATORS.iter().all(|(known, _)| *known != test) {
             return Err("Select an option in the 'Operator' list".into());
         }
-        let place = FilterPlace::parse(place, name)?;
+        let place = FilterTarget::parse(place, name)?;
         Ok(FilterCondition {
             place,
-            test: FilterTest::parse(test, text, now_ms).map_err(|why| format!("Search: {why}"))?,
+            test: FilterPredicate::parse(test, text, now_ms).map_err(|why| format!("Search: {why}"))?,
         })
     }
 
     /// True if a type mismatch should be reported. A search that covers several parts of a record is expected to
     /// encounter other types in most of them.
     fn reports(&self, mismatch: &TypeMismatch) -> bool {
-        let is_broad = matches!(&self.place, FilterPlace::Anywhere) || self.place == FilterPlace::Header(String::new());
-        !is_broad || matches!(self.test, FilterTest::Compares(..)) && !mismatch.is_text()
+        let is_broad =
+            matches!(&self.place, FilterTarget::Anywhere) || self.place == FilterTarget::Header(String::new());
+        !is_broad || matches!(self.test, FilterPredicate::Compares(..)) && !mismatch.is_text()
     }
 
     fn holds(
@@ -170,19 +171,19 @@ impl FilterCondition {
             named.any(|header| holds(header.value.as_deref().unwrap_or_default()))
         };
         match place {
-            FilterPlace::Anywhere => {
+            FilterTarget::Anywhere => {
                 KeyOrValue::BOTH.into_iter().any(|which| part(which, JsonStyle::Readable).is_some_and(|it| holds(&it)))
                     || in_headers("")
                     || headers.iter().any(|header| holds(&header.key))
             }
-            FilterPlace::Part(which) => part(*which, JsonStyle::Readable).is_some_and(|bytes| holds(&bytes)),
-            FilterPlace::Header(name) => in_headers(name),
-            FilterPlace::Field(path) => {
+            FilterTarget::Part(which) => part(*which, JsonStyle::Readable).is_some_and(|bytes| holds(&bytes)),
+            FilterTarget::Header(name) => in_headers(name),
+            FilterTarget::Field(path) => {
                 let has = |value: Option<Bytes>, is_hit: &dyn Fn(&str) -> bool| {
                     value.is_some_and(|bytes| str::from_utf8(&bytes).is_ok_and(|text| any_at(text, path, is_hit)))
                 };
                 let readable = part(KeyOrValue::Value, JsonStyle::Readable);
-                let is_hit = |value: &str| test.holds_for_json(value, mismatch);
+                let is_hit = |value: &str| test.matches_json(value, mismatch);
                 // A pointer may also follow Confluent's JSON format, as /email/string and /customer/firstName do.
                 has(readable.clone(), &is_hit)
                     || !has(readable, &|_| true) && has(part(KeyOrValue::Value, JsonStyle::Exact), &is_hit)
@@ -191,14 +192,14 @@ impl FilterCondition {
     }
 }
 
-impl FilterPlace {
-    fn parse(place: &str, name: &str) -> Result<FilterPlace, String> {
+impl FilterTarget {
+    fn parse(place: &str, name: &str) -> Result<FilterTarget, String> {
         match place {
-            "" => Ok(FilterPlace::Anywhere),
-            "key" => Ok(FilterPlace::Part(KeyOrValue::Key)),
-            "value" => Ok(FilterPlace::Part(KeyOrValue::Value)),
-            "header" => Ok(FilterPlace::Header(name.to_owned())),
-            "json" => field_path(name).map(FilterPlace::Field).ok_or_else(|| {
+            "" => Ok(FilterTarget::Anywhere),
+            "key" => Ok(FilterTarget::Part(KeyOrValue::Key)),
+            "value" => Ok(FilterTarget::Part(KeyOrValue::Value)),
+            "header" => Ok(FilterTarget::Header(name.to_owned())),
+            "json" => field_path(name).map(FilterTarget::Field).ok_or_else(|| {
                 "Name: enter a field name, such as customer.id, or a JSON pointer, such as /items/0".into()
             }),
             _ => Err("Select an option in the 'Search in' list".into()),
@@ -286,8 +287,8 @@ mod tests {
                 let count = 1 + below(most);
                 (0..count).map(|_| pieces[below(pieces.len())]).collect::<String>()
             });
-            let place = PLACES[below(PLACES.len())].0;
-            let test = TESTS[below(TESTS.len())].0;
+            let place = FILTER_TARGETS[below(FILTER_TARGETS.len())].0;
+            let test = OPERATORS[below(OPERATORS.len())].0;
             match parse([place, &format!("/{name}"), test, &text]) {
                 Ok(filter) => {
                     let filter = filter.unwrap();

@@ -1,7 +1,7 @@
 //! Live tail of a topic: twice a second, the newest records since the last poll are added to the top of the table.
 //!
-//! Invariants: a poll sends at most the number of rows in [`LOOK`], plus one row that reports the offsets it skipped.
-//! The page keeps [`ROWS_MAX`] rows.
+//! Invariants: a poll sends at most the number of rows in [`POLL_LIMITS`], plus one row that reports the offsets it
+//! skipped. The page keeps [`ROWS_MAX`] rows.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,26 +12,26 @@ use tokio::time::Instant;
 
 use super::filter::RecordFilter;
 use super::merge::offset_count;
-use super::scan::{RecordScan, RecordSieve, ScanLimits, filter_of};
-use super::selection::{MERGED_MAX, RecordSelection, chosen_link, partition_count, within};
+use super::scan::{RecordMatcher, RecordScan, ScanLimits, filter_of};
+use super::selection::{MERGED_MAX, RecordSelection, partition_count, selection_link, within};
 use super::table::{RecordRow, gaps, make_row, record_rows, record_table, table_width};
 use super::window::ScanOrder;
 use crate::kit::parts::{Tone, badge, banner};
-use crate::kit::{PageFailure, PageOutcome, PageResponse, PageUpdate, Visit};
+use crate::kit::{PageContext, PageFailure, PageOutcome, PageResponse, PageUpdate};
 use crate::pages::topics::topic_page;
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_base::memory::FairPermit;
 use ottla_base::phrases::{counted, grouped};
 use ottla_client::KafkaClient;
 
-const LOOK: ScanLimits = ScanLimits { rows: 25, bytes: 64 << 20, time: Duration::from_millis(400) };
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_LIMITS: ScanLimits = ScanLimits { rows: 25, bytes: 64 << 20, time: Duration::from_millis(400) };
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const ROWS_MAX: usize = 200;
 /// Prevents a forgotten browser tab from reading forever.
 const FOLLOW_TIME_MAX: Duration = Duration::from_secs(30 * 60);
 
-struct LiveView {
-    visit: Visit,
+struct LiveTail {
+    visit: PageContext,
     client: KafkaClient,
     filter: Option<RecordFilter>,
     /// Each partition's end offset at the last poll.
@@ -47,13 +47,13 @@ struct LiveView {
     _permit: FairPermit,
 }
 
-pub(super) async fn show(visit: Visit) -> PageOutcome {
+pub(super) async fn show(visit: PageContext) -> PageOutcome {
     let (client, _permit) = visit.reader()?;
     let filter = filter_of(&visit)?;
     let ends = BTreeMap::new();
     let gaps = html! {};
     let began = client.env().now();
-    let mut view = LiveView {
+    let mut view = LiveTail {
         visit: visit.clone(),
         client,
         filter,
@@ -91,24 +91,24 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
                     a.button.small.unless-running href=(visit.here()) { "Restart" }
                 }
             }
-            (record_table(&visit, &scan.sieve.columns, &rows, Some(ROWS_MAX)))
+            (record_table(&visit, &scan.matcher.columns, &rows, Some(ROWS_MAX)))
         }
     };
-    let back = html! { a.button href=(chosen_link(&visit, &[])) { "Browse and search" } };
+    let back = html! { a.button href=(selection_link(&visit, &[])) { "Browse and search" } };
     topic_page(&visit, &visit.parameters[0], "records").actions(back).body(body).show()
 }
 
-impl LiveView {
+impl LiveTail {
     /// Sleeps, then polls once. Returns the page updates, and whether the live tail continues.
     async fn step(&mut self) -> (Vec<PageUpdate>, bool) {
-        self.client.env().sleep(LOOK_EVERY).await;
+        self.client.env().sleep(POLL_INTERVAL).await;
         let mut updates = Vec::new();
         let gaps_before = self.gaps.clone();
         let mut goes_on = self.client.env().now() - self.began < FOLLOW_TIME_MAX;
         match self.look().await {
             Ok((selection, rows, scan)) => {
                 let left = scan.windows.left();
-                let columns = &scan.sieve.columns;
+                let columns = &scan.matcher.columns;
                 let skipped = offset_count(&left);
                 self.shown += rows.len();
                 self.skipped += skipped;
@@ -117,7 +117,7 @@ impl LiveView {
                     @if skipped > 0 {
                         tr.skipped { td colspan=(table_width(columns)) {
                             (counted(skipped, "offset")) " skipped because records are arriving too fast. "
-                            a href=(selection.between(chosen_link(&self.visit, &[]), &left)) { "Show skipped" }
+                            a href=(selection.between(selection_link(&self.visit, &[]), &left)) { "Show skipped" }
                         } }
                     }
                 };
@@ -145,18 +145,18 @@ impl LiveView {
         for ((partition, range), stored) in selection.ranges.iter_mut().zip(selection.stored.values()) {
             *range = within(self.ends.get(partition).copied().unwrap_or(range.start)..range.end, stored);
         }
-        let sieve = RecordSieve::for_list(visit, &self.client, self.filter.clone()).await?;
-        let mut scan = RecordScan::new(&sieve, &selection.ranges, ScanOrder::NewestFirst, LOOK.rows, make_row);
-        let rows = scan.collect(LOOK).await?;
+        let matcher = RecordMatcher::for_list(visit, &self.client, self.filter.clone()).await?;
+        let mut scan = RecordScan::new(&matcher, &selection.ranges, ScanOrder::NewestFirst, POLL_LIMITS.rows, make_row);
+        let rows = scan.collect(POLL_LIMITS).await?;
         self.ends.extend(selection.ranges.iter().map(|(partition, range)| (*partition, range.end)));
         // A busy transactional producer has a transaction open at nearly every poll.
         if self.shown > 0 {
             selection.unstable = 0;
         }
-        // Each poll creates its own `RecordSieve`, and the warning must persist across polls.
-        self.mismatch = self.mismatch.take().or_else(|| sieve.mismatch.get().cloned());
+        // Each poll creates its own `RecordMatcher`, and the warning must persist across polls.
+        self.mismatch = self.mismatch.take().or_else(|| matcher.mismatch.get().cloned());
         if let Some(why) = &self.mismatch {
-            _ = sieve.mismatch.set(why.clone());
+            _ = matcher.mismatch.set(why.clone());
         }
         self.gaps = gaps(visit, &selection, &scan);
         Ok((selection, rows, scan))

@@ -11,7 +11,7 @@ use super::window::{ScanOrder, ScanWindow};
 use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
 
 /// The maximum number of partitions fetched at once.
-const ROUND_MAX: usize = 32;
+const CONCURRENT_FETCHES_MAX: usize = 32;
 
 /// An offset range for each partition.
 pub(super) type OffsetRanges = BTreeMap<PartitionIndex, Range<Offset>>;
@@ -64,7 +64,7 @@ impl<T> MergedWindows<T> {
     pub(super) fn wanted(&self) -> Vec<ScanWindow> {
         let is_hungry = |queue: &WindowQueue<T>| queue.rows.is_empty() && queue.is_open();
         let unknown = self.queues.values().filter(|queue| is_hungry(queue) && queue.window.reached_ms.is_none());
-        let mut wanted: Vec<_> = unknown.take(ROUND_MAX).map(|queue| queue.window.clone()).collect();
+        let mut wanted: Vec<_> = unknown.take(CONCURRENT_FETCHES_MAX).map(|queue| queue.window.clone()).collect();
         if wanted.is_empty() {
             wanted.extend(self.first(is_hungry).map(|partition| self.queues[&partition].window.clone()));
         }

@@ -11,12 +11,12 @@ use bytes::Bytes;
 
 use super::filter::RecordFilter;
 use super::merge::OffsetRanges;
-use super::scan::{RecordScan, RecordSieve, ScanLimits};
+use super::scan::{RecordMatcher, RecordScan, ScanLimits};
 use super::window::{ScanOrder, ScannedRecord};
-use crate::kit::{PageFailure, Visit};
+use crate::kit::{PageContext, PageFailure};
 use ottla_base::ids::{PartitionIndex, WallMillis};
 use ottla_base::phrases::counted;
-use ottla_client::{KafkaClient, PartitionName, Visible};
+use ottla_client::{IsolationLevel, KafkaClient, PartitionName};
 use ottla_tools::records::Partitioner;
 use ottla_web::{Operation, ResourceType};
 
@@ -50,7 +50,7 @@ struct KeySearch {
 impl KeyPlacement {
     /// A tombstone goes to every partition that holds the key, and another record to the one with its newest value.
     pub(super) async fn find(
-        visit: &Visit,
+        visit: &PageContext,
         key: &Bytes,
         count: PartitionIndex,
         is_tombstone: bool,
@@ -67,7 +67,7 @@ impl KeyPlacement {
         let hashed = BTreeSet::from(Partitioner::ALL.map(|partitioner| partitioner.partition(key, count)));
         let mut search = KeySearch::default();
         let ranges = search.ranges(&client, topic, count).await;
-        let sieve = RecordSieve::new(visit, &client, topic, Some(RecordFilter::of_stored_key(key.clone()))).await?;
+        let sieve = RecordMatcher::new(visit, &client, topic, Some(RecordFilter::from_stored_key(key.clone()))).await?;
         search.run(visit, &sieve, &ranges, (!is_tombstone).then_some(&hashed)).await?;
         let mut partitions = Vec::new();
         let mut note = String::new();
@@ -85,7 +85,7 @@ impl KeyPlacement {
             note = "No partition held a value for this key.".to_owned();
         }
         if partitions.is_empty() {
-            let sieve = RecordSieve::new(visit, &client, topic, None).await?;
+            let sieve = RecordMatcher::new(visit, &client, topic, None).await?;
             partitions.push(partitioner_of(&sieve, &ranges, count).await?.partition(key, count));
         }
         Ok(KeyPlacement { partitions, note })
@@ -97,8 +97,8 @@ impl KeySearch {
     async fn ranges(&mut self, client: &KafkaClient, topic: &str, count: PartitionIndex) -> OffsetRanges {
         let names = Vec::from_iter((0..count).map(|partition| PartitionName::new(topic, partition)));
         let [start, end] = LOG_ENDS.map(|time| BTreeMap::from_iter(names.iter().map(|name| (name.clone(), time))));
-        let starts = client.offsets_at(&start, Visible::Committed).await;
-        let ends = client.offsets_at(&end, Visible::Committed).await;
+        let starts = client.offsets_at(&start, IsolationLevel::Committed).await;
+        let ends = client.offsets_at(&end, IsolationLevel::Committed).await;
         let mut ranges = OffsetRanges::new();
         for name in &names {
             match (&starts[name], &ends[name]) {
@@ -113,8 +113,8 @@ impl KeySearch {
     /// finding a value ends the search once the `sufficient` partitions are done.
     async fn run(
         &mut self,
-        visit: &Visit,
-        sieve: &Arc<RecordSieve>,
+        visit: &PageContext,
+        sieve: &Arc<RecordMatcher>,
         ranges: &OffsetRanges,
         sufficient: Option<&BTreeSet<PartitionIndex>>,
     ) -> Result<(), PageFailure> {
@@ -152,7 +152,7 @@ impl KeySearch {
 
 /// Detects the partitioner that placed the topic's newest keys, falling back to the Java client's.
 async fn partitioner_of(
-    sieve: &Arc<RecordSieve>,
+    sieve: &Arc<RecordMatcher>,
     ranges: &OffsetRanges,
     count: PartitionIndex,
 ) -> Result<Partitioner, PageFailure> {

@@ -15,10 +15,10 @@ use super::selection::{MERGED_MAX, partition_count, record_link, records_link};
 use super::window::HEADERS_MAX;
 use crate::kit::forms::{field, hidden};
 use crate::kit::parts::name;
-use crate::kit::{ConsolePage, MenuEntry, PageFailure, PageOutcome, PageResponse, Visit};
+use crate::kit::{ConsolePage, MenuEntry, PageContext, PageFailure, PageOutcome, PageResponse};
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_records::{Codec, Header};
-use ottla_registry::{Framed, RegistryRequest, SchemaRef, WantedSchema};
+use ottla_registry::{Framed, RegistryRequest, SchemaRef, SchemaSelector};
 use ottla_schemas::SchemaError;
 use ottla_schemas::json::Json;
 use ottla_tools::records::{KeyOrValue, OutgoingRecord, ProduceFailure, TopicProducer, check_rules};
@@ -35,19 +35,19 @@ struct ProducedRecords {
     note: String,
 }
 
-pub(super) async fn show_form(visit: Visit) -> PageOutcome {
+pub(super) async fn show_form(visit: PageContext) -> PageOutcome {
     let count = partition_count(&visit.client(), &visit.parameters[0]).await?;
-    demand_write(&visit)?;
-    let copy = RecordDraft::of_copy(&visit).await?;
+    require_write(&visit)?;
+    let copy = RecordDraft::from_copy(&visit).await?;
     form(&visit, count, copy).await.show()
 }
 
-pub(super) async fn send(visit: Visit) -> PageOutcome {
+pub(super) async fn send(visit: PageContext) -> PageOutcome {
     let topic = &*visit.parameters[0];
     let count = partition_count(&visit.client(), topic).await?;
-    demand_write(&visit)?;
+    require_write(&visit)?;
     let may_read = visit.caller.may_see(Operation::Read, ResourceType::Topic, topic);
-    let copy = RecordDraft::of_copy(&visit).await?;
+    let copy = RecordDraft::from_copy(&visit).await?;
     // Otherwise a part that was shown as binary data, or the reverse, would count as edited.
     if copy.as_ref().is_some_and(|copy| copy.schema_ids() != visit.text("copy-schemas")) {
         let why = "The availability of the original record's schema has changed since you opened this form. Reload the \
@@ -80,7 +80,7 @@ fn position_list(positions: &[(PartitionIndex, Offset)]) -> String {
 
 /// Checks Write permission up front to determine the page's HTTP status, because the producer reports a denial only as
 /// text. The broker still authorizes the request.
-fn demand_write(visit: &Visit) -> Result<(), PageFailure> {
+fn require_write(visit: &PageContext) -> Result<(), PageFailure> {
     let topic = &*visit.parameters[0];
     match visit.caller.may(Operation::Write, ResourceType::Topic, topic) {
         true => Ok(()),
@@ -91,7 +91,7 @@ fn demand_write(visit: &Visit) -> Result<(), PageFailure> {
     }
 }
 
-async fn store(visit: &Visit, count: usize, copy: &RecordDraft) -> Result<ProducedRecords, PageFailure> {
+async fn store(visit: &PageContext, count: usize, copy: &RecordDraft) -> Result<ProducedRecords, PageFailure> {
     let is_tombstone = visit.flag("tombstone");
     if is_tombstone && !typed(visit, "value").is_empty() {
         return Err(PageFailure::invalid("Value: must be empty for a tombstone. Clear the value or uncheck Tombstone"));
@@ -148,16 +148,16 @@ fn failure_of(failure: &ProduceFailure, written: &[(PartitionIndex, Offset)]) ->
     }
 }
 
-fn typed(visit: &Visit, name: &str) -> String {
+fn typed(visit: &PageContext, name: &str) -> String {
     visit.exact(name).unwrap_or_default().replace("\r\n", "\n")
 }
 
 /// The subject and the Protobuf message type that are selected for a part.
-fn selected(visit: &Visit, part: KeyOrValue) -> [&str; 2] {
+fn selected(visit: &PageContext, part: KeyOrValue) -> [&str; 2] {
     ["subject", "message"].map(|what| visit.exact(&format!("{}-{what}", part.name())).unwrap_or_default())
 }
 
-fn is_unedited(visit: &Visit, part: KeyOrValue, original: &DraftPart) -> bool {
+fn is_unedited(visit: &PageContext, part: KeyOrValue, original: &DraftPart) -> bool {
     let [subject, message] = selected(visit, part);
     typed(visit, part.name()) == original.text
         && subject == original.subject()
@@ -165,7 +165,7 @@ fn is_unedited(visit: &Visit, part: KeyOrValue, original: &DraftPart) -> bool {
 }
 
 /// Encodes the submitted key or value. A copy keeps its schema version, and any other record uses the latest one.
-async fn encoded(visit: &Visit, part: KeyOrValue, original: &DraftPart) -> Result<Bytes, PageFailure> {
+async fn encoded(visit: &PageContext, part: KeyOrValue, original: &DraftPart) -> Result<Bytes, PageFailure> {
     let text = typed(visit, part.name());
     let [subject, message] = selected(visit, part);
     if subject.is_empty() {
@@ -175,7 +175,7 @@ async fn encoded(visit: &Visit, part: KeyOrValue, original: &DraftPart) -> Resul
     let named = format!("{}: cannot serialize with schema {subject}", part.label());
     let schema = match original.schema.clone().filter(|schema| schema.subject == subject) {
         Some(schema) => schema,
-        None => Arc::new(registry.find(&visit.caller, WantedSchema::Version { subject, version: None }).await?),
+        None => Arc::new(registry.find(&visit.caller, SchemaSelector::Version { subject, version: None }).await?),
     };
     let id = schema.id.to_string();
     let query = format!("subject={}", encode_segment(subject));
@@ -225,13 +225,13 @@ fn parse_headers(text: &str, copy: &RecordDraft) -> Result<Vec<Header>, String> 
     headers.chain(of_schemas.into_iter().map(Ok)).collect()
 }
 
-async fn form(visit: &Visit, count: usize, copy: Option<RecordDraft>) -> ConsolePage {
+async fn form(visit: &PageContext, count: usize, copy: Option<RecordDraft>) -> ConsolePage {
     let topic = &*visit.parameters[0];
     let mut subjects = subjects(visit).await;
     let is_copy = copy.is_some();
     let draft = match copy {
         Some(copy) => copy,
-        None => RecordDraft::of_examples(visit, &subjects).await,
+        None => RecordDraft::from_examples(visit, &subjects).await,
     };
     // The subject of an old record may have been deleted.
     subjects.extend(draft.parts.iter().map(DraftPart::subject).filter(|own| !own.is_empty()).map(str::to_owned));
@@ -290,7 +290,7 @@ async fn form(visit: &Visit, count: usize, copy: Option<RecordDraft>) -> Console
 }
 
 fn schema_fields(
-    visit: &Visit,
+    visit: &PageContext,
     part: KeyOrValue,
     draft: &DraftPart,
     subjects: &[String],
@@ -309,7 +309,7 @@ fn schema_fields(
 }
 
 /// Links that reload the form with an example of another message type.
-fn example_links(visit: &Visit, value: &DraftPart, messages: &[String]) -> Markup {
+fn example_links(visit: &PageContext, value: &DraftPart, messages: &[String]) -> Markup {
     let link = records_link(visit, &visit.parameters[0], &["new"]).with("value-subject", value.subject());
     html! {
         @if messages.len() > 1 {

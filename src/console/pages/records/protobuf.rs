@@ -6,9 +6,9 @@ use maud::{Markup, html};
 
 use super::formats::PartFormat;
 use super::schema_choice::{self, FILE_PREFIX, PARAMETERS, decoder_of};
-use super::selection::{chosen_link, partition_count};
+use super::selection::{partition_count, selection_link};
 use crate::kit::forms::field;
-use crate::kit::{ConsolePage, MenuEntry, PageFailure, PageOutcome, PageResponse, Visit};
+use crate::kit::{ConsolePage, MenuEntry, PageContext, PageFailure, PageOutcome, PageResponse};
 use ottla_base::phrases::byte_size;
 use ottla_tools::records::{BareProtoDecoder, KeyOrValue};
 use ottla_web::{Operation, ResourceType};
@@ -17,7 +17,7 @@ const FILE_BYTES_MAX: usize = 512 << 10;
 const SUGGESTIONS_MAX: usize = 500;
 
 /// The form fields for the key or the value. The style sheet shows them only while its decoder is Protobuf.
-pub(super) async fn fields(visit: &Visit, part: KeyOrValue) -> Markup {
+pub(super) async fn fields(visit: &PageContext, part: KeyOrValue) -> Markup {
     let [schema, message] = PARAMETERS[part as usize];
     let is_selected = visit.text(PartFormat::PARAMETERS[part as usize]) == PartFormat::Protobuf.parameter();
     let mut subjects = Vec::new();
@@ -35,7 +35,7 @@ pub(super) async fn fields(visit: &Visit, part: KeyOrValue) -> Markup {
         div class={ "filters protobuf protobuf-" (part.name()) } {
             (field(visit, schema, &schema_label).placeholder(&own_subject).suggestions(&subjects_id).text())
             (field(visit, message, &message_label).placeholder(first_message).suggestions(&messages_id).text())
-            a.button href=(chosen_link(visit, &["proto"]).with("part", part.name())) {
+            a.button href=(selection_link(visit, &["proto"]).with("part", part.name())) {
                 "Use a .proto file" span.unseen { " for the " (part.name()) }
             }
             @for (id, options) in [(&subjects_id, &subjects), (&messages_id, &messages)] {
@@ -45,12 +45,12 @@ pub(super) async fn fields(visit: &Visit, part: KeyOrValue) -> Markup {
     }
 }
 
-pub(super) async fn show_upload(visit: Visit) -> PageOutcome {
+pub(super) async fn show_upload(visit: PageContext) -> PageOutcome {
     check_access(&visit).await?;
     upload_form(&visit).show()
 }
 
-pub(super) async fn upload(visit: Visit) -> PageOutcome {
+pub(super) async fn upload(visit: PageContext) -> PageOutcome {
     check_access(&visit).await?;
     let text: Arc<str> = visit.exact("text").unwrap_or_default().into();
     let decoder = match check_file(&visit, Arc::clone(&text)).await {
@@ -61,32 +61,33 @@ pub(super) async fn upload(visit: Visit) -> PageOutcome {
     visit.state.uploads.insert(visit.caller.owner(), &id, text);
     let part = part_of(&visit);
     let [schema, message] = PARAMETERS[part as usize];
-    let list = chosen_link(&visit, &[]).with(PartFormat::PARAMETERS[part as usize], PartFormat::Protobuf.parameter());
+    let list =
+        selection_link(&visit, &[]).with(PartFormat::PARAMETERS[part as usize], PartFormat::Protobuf.parameter());
     let list = list.with(schema, format!("{FILE_PREFIX}{id}")).with(message, "");
     PageResponse::done(list, format!("{}s are decoded as message type {}", part.label(), decoder.message))
 }
 
 /// Checks for Read permission: only users who can read the records may use memory for an uploaded file.
-async fn check_access(visit: &Visit) -> Result<(), PageFailure> {
+async fn check_access(visit: &PageContext) -> Result<(), PageFailure> {
     let topic = &*visit.parameters[0];
     partition_count(&visit.client(), topic).await?;
     let denied = || PageFailure::new(403, format!("{} needs Read permission on topic {topic}", visit.caller.name()));
     visit.caller.may(Operation::Read, ResourceType::Topic, topic).then_some(()).ok_or_else(denied)
 }
 
-async fn check_file(visit: &Visit, text: Arc<str>) -> Result<BareProtoDecoder, String> {
+async fn check_file(visit: &PageContext, text: Arc<str>) -> Result<BareProtoDecoder, String> {
     if text.len() > FILE_BYTES_MAX {
         let limit = byte_size(FILE_BYTES_MAX as u64);
         return Err(format!("the file is larger than {limit}. Register it as a subject instead"));
     }
-    visit.registry().work(move |_| BareProtoDecoder::of_file(&text, &[], None)).await.map_err(|why| why.0)
+    visit.registry().work(move |_| BareProtoDecoder::from_proto_file(&text, &[], None)).await.map_err(|why| why.0)
 }
 
-fn part_of(visit: &Visit) -> KeyOrValue {
+fn part_of(visit: &PageContext) -> KeyOrValue {
     if visit.text("part") == KeyOrValue::Key.name() { KeyOrValue::Key } else { KeyOrValue::Value }
 }
 
-fn upload_form(visit: &Visit) -> ConsolePage {
+fn upload_form(visit: &PageContext) -> ConsolePage {
     let hint = "The file is not registered. This node keeps it in memory, for your use only. It can import Google's \
         well-known types; if it needs other files, register it on the command line and select its subject.";
     let body = html! {
@@ -98,10 +99,10 @@ fn upload_form(visit: &Visit) -> ConsolePage {
             (field(visit, "text", "File content").hint(hint).required().area(16))
             div.row {
                 button.primary { "Decode " (part_of(visit).name()) "s" }
-                a.button.quiet href=(chosen_link(visit, &[])) { "Cancel" }
+                a.button.quiet href=(selection_link(visit, &[])) { "Cancel" }
             }
         } }
     };
     let page = ConsolePage::new(MenuEntry::TOPICS, "Decode with a .proto file");
-    page.below(&visit.parameters[0], chosen_link(visit, &[])).body(body)
+    page.below(&visit.parameters[0], selection_link(visit, &[])).body(body)
 }

@@ -11,37 +11,37 @@ use maud::{Markup, html};
 use super::decoding::{stored_part, subject_link, type_name};
 use super::delivery::DelayTopic;
 use super::merge::OffsetRanges;
-use super::scan::{RecordScan, RecordSieve, ScanLimits};
+use super::scan::{RecordMatcher, RecordScan, ScanLimits};
 use super::selection::{record_link, records_link};
 use super::values::{as_text, clock, excerpt, printable_lines, whole};
 use super::window::{ScanOrder, ScannedRecord};
 use crate::kit::parts::{Tone, badge, banner, card, name, properties};
-use crate::kit::{ConsolePage, MenuEntry, PageFailure, PageOutcome, Visit};
+use crate::kit::{ConsolePage, MenuEntry, PageContext, PageFailure, PageOutcome};
 use ottla_base::ids::{Offset, PartitionIndex};
-use ottla_base::phrases::{byte_size, counted, time_span};
+use ottla_base::phrases::{byte_size, counted, format_duration};
 use ottla_records::due::DELIVER_AT;
 use ottla_records::{Header, Record};
 use ottla_registry::SchemaWorker;
 use ottla_tools::records::KeyOrValue;
 use ottla_tools::records::json_text::readable;
-use ottla_tools::redrive::LetterOrigin;
+use ottla_tools::redrive::DeadLetterOrigin;
 use ottla_web::{Operation, ResourceType};
 
-const ONE: ScanLimits = ScanLimits { rows: 1, bytes: 256 << 20, time: Duration::from_secs(5) };
+const SINGLE_RECORD: ScanLimits = ScanLimits { rows: 1, bytes: 256 << 20, time: Duration::from_secs(5) };
 const HEADERS_SHOWN_MAX: usize = 100;
 /// Large enough for a stack trace.
 const HEADER_BYTES_MAX: usize = 16 << 10;
 
-/// A fully read record, its content, and the `RecordSieve` of its topic.
-type WholeRecord = (ScannedRecord, Record, Arc<RecordSieve>);
+/// A fully read record, its content, and the `RecordMatcher` of its topic.
+type WholeRecord = (ScannedRecord, Record, Arc<RecordMatcher>);
 
-pub(super) async fn show(visit: Visit) -> PageOutcome {
+pub(super) async fn show(visit: PageContext) -> PageOutcome {
     let topic = &*visit.parameters[0];
-    let _turn = visit.turn_for_records().await;
+    let _turn = visit.acquire_record_permit().await;
     let found = requested_record(&visit, &visit.parameters[1], &visit.parameters[2]).await?;
     let record = found.0.clone();
     let sieve = Arc::clone(&found.2);
-    let origin = LetterOrigin::read(&found.1.headers);
+    let origin = DeadLetterOrigin::read(&found.1.headers);
     let partition = record.partition;
     let offset = record.offset;
     let [older, newer] = if visit.flag("inline") { [None; 2] } else { neighbours(&visit, &sieve, &record).await? };
@@ -79,8 +79,8 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
 
 /// The offsets of the previous and the next record in the same partition.
 async fn neighbours(
-    visit: &Visit,
-    sieve: &Arc<RecordSieve>,
+    visit: &PageContext,
+    sieve: &Arc<RecordMatcher>,
     record: &ScannedRecord,
 ) -> Result<[Option<Offset>; 2], PageFailure> {
     let partition = record.partition;
@@ -92,14 +92,18 @@ async fn neighbours(
 }
 
 /// Reads a record from the topic of this request.
-pub(super) async fn requested_record(visit: &Visit, partition: &str, offset: &str) -> Result<WholeRecord, PageFailure> {
+pub(super) async fn requested_record(
+    visit: &PageContext,
+    partition: &str,
+    offset: &str,
+) -> Result<WholeRecord, PageFailure> {
     let place = partition.parse().ok().zip(offset.parse().ok());
     let (partition, offset) = place.ok_or_else(|| PageFailure::not_found("Invalid partition or offset in the URL"))?;
     read(visit, &visit.parameters[0], partition, offset).await
 }
 
 async fn read(
-    visit: &Visit,
+    visit: &PageContext,
     topic: &str,
     partition: PartitionIndex,
     offset: Offset,
@@ -116,17 +120,17 @@ async fn read(
         }
         _ => {}
     }
-    let sieve = RecordSieve::new(visit, &client, topic, None).await?;
+    let sieve = RecordMatcher::new(visit, &client, topic, None).await?;
     let found = first_of(&sieve, partition, offset..offset + 1, ScanOrder::OldestFirst).await?;
     let mut record = found.ok_or_else(|| missing("it is a transaction marker, was aborted, or was compacted"))?;
     let content = record.content.take().ok_or_else(|| too_large("This record", &sieve))?;
-    // The record's memory stays reserved for the lifetime of the `RecordSieve` that is returned with it.
-    _ = sieve.record_room.set(sieve.memory.reserve(content.held_bytes()).await?);
+    // The record's memory stays reserved for the lifetime of the `RecordMatcher` that is returned with it.
+    _ = sieve.record_permit.set(sieve.memory.reserve(content.held_bytes()).await?);
     Ok((record, content, sieve))
 }
 
 /// The error for a record that a scan found but did not read because it is too large.
-pub(super) fn too_large(record: &str, sieve: &RecordSieve) -> PageFailure {
+pub(super) fn too_large(record: &str, sieve: &RecordMatcher) -> PageFailure {
     let most = byte_size(sieve.record_bytes_max as u64);
     let why =
         format!("{record} has too many headers or is larger than {most}, a limit derived from ottla.memory.bytes");
@@ -134,24 +138,24 @@ pub(super) fn too_large(record: &str, sieve: &RecordSieve) -> PageFailure {
 }
 
 async fn first_of(
-    sieve: &Arc<RecordSieve>,
+    sieve: &Arc<RecordMatcher>,
     partition: PartitionIndex,
     offsets: Range<Offset>,
     order: ScanOrder,
 ) -> Result<Option<ScannedRecord>, PageFailure> {
     let mut scan = RecordScan::new(sieve, &OffsetRanges::from([(partition, offsets)]), order, 1, |record, _, _| record);
-    let found = scan.collect(ONE).await?.pop();
+    let found = scan.collect(SINGLE_RECORD).await?.pop();
     scan.failures.pop().map_or(Ok(found), |why| Err(PageFailure::new(503, why)))
 }
 
-fn summary(visit: &Visit, record: &ScannedRecord) -> Markup {
+fn summary(visit: &PageContext, record: &ScannedRecord) -> Markup {
     let batch = &record.batch;
     let age_ms = visit.now_ms().saturating_sub(record.timestamp_ms);
     let codec = batch.codec().ok().filter(|codec| *codec != ottla_records::Codec::None);
     html! {
         @if batch.timestamp_type_is_append() { "Appended " } @else { "Created " }
         (clock(record.timestamp_ms)) " " span.zone { "UTC" }
-        @if record.timestamp_ms >= 0 && age_ms >= 1000 { ", " (time_span(age_ms)) " ago" }
+        @if record.timestamp_ms >= 0 && age_ms >= 1000 { ", " (format_duration(age_ms)) " ago" }
         @if batch.has_producer() { " · producer " (batch.producer_id) }
         @if batch.is_transactional() { " · in a committed transaction" }
         @if let Some(codec) = codec { " · " (format!("{codec:?}").to_lowercase()) }
@@ -159,9 +163,9 @@ fn summary(visit: &Visit, record: &ScannedRecord) -> Markup {
 }
 
 fn body(
-    visit: &Visit,
+    visit: &PageContext,
     found: &WholeRecord,
-    origin: &LetterOrigin,
+    origin: &DeadLetterOrigin,
     original: Option<Result<WholeRecord, PageFailure>>,
     worker: &mut SchemaWorker,
 ) -> Markup {
@@ -207,7 +211,7 @@ fn body(
 }
 
 /// The cards for the key, value and headers, with `prefix` before each title.
-fn parts(visit: &Visit, found: &WholeRecord, prefix: &str, worker: &mut SchemaWorker) -> Markup {
+fn parts(visit: &PageContext, found: &WholeRecord, prefix: &str, worker: &mut SchemaWorker) -> Markup {
     let (record, content, sieve) = found;
     let title =
         |noun: &str| if prefix.is_empty() { noun.to_owned() } else { format!("{prefix}{}", noun.to_lowercase()) };

@@ -15,7 +15,7 @@ use super::filter::RecordFilter;
 use super::merge::{MergedRow, MergedWindows, OffsetRanges, offset_count};
 use super::selection::within;
 use super::window::{ScanOrder, ScanWindow, ScannedRecord};
-use crate::kit::{PageFailure, Visit};
+use crate::kit::{PageContext, PageFailure};
 use ottla_base::env::Env;
 use ottla_base::ids::PartitionIndex;
 use ottla_base::memory::FairPermit;
@@ -27,16 +27,16 @@ use ottla_web::HttpMemory;
 const STEP_TIME_MAX: Duration = Duration::from_secs(10);
 /// A leader that is low on memory responds without records. These are the number of retries and the pause between them.
 const STALLS_MAX: u32 = 40;
-const STALL_PAUSE: Duration = Duration::from_millis(50);
+const STALL_BACKOFF: Duration = Duration::from_millis(50);
 const MEMORY_WAIT: Duration = Duration::from_secs(5);
 /// A scan for more rows than this is treated as a download.
 const PAGE_ROWS_MAX: usize = 1000;
 
 /// Builds a row from a matching record.
-pub(super) type RowMaker<T> = fn(ScannedRecord, &RecordSieve, &mut SchemaWorker) -> T;
+pub(super) type RowBuilder<T> = fn(ScannedRecord, &RecordMatcher, &mut SchemaWorker) -> T;
 
 /// Specifies which topic a scan reads and which of its records match.
-pub(super) struct RecordSieve {
+pub(super) struct RecordMatcher {
     pub topic: String,
     pub decoder: PartDecoder,
     pub filter: Option<RecordFilter>,
@@ -47,18 +47,18 @@ pub(super) struct RecordSieve {
     pub mismatch: OnceLock<String>,
     /// True once a row has shown a value that may be Protobuf without a schema ID.
     pub has_binary_value: AtomicBool,
-    /// Set by [`RecordSieve::for_list`].
+    /// Set by [`RecordMatcher::for_list`].
     pub delay_topic: OnceLock<DelayTopic>,
     pub record_bytes_max: usize,
     pub memory: HttpMemory,
     /// The memory reservation of a page that holds one whole record.
-    pub record_room: OnceLock<FairPermit>,
+    pub record_permit: OnceLock<FairPermit>,
     pub registry: SchemaRegistry,
     client: KafkaClient,
 }
 
 pub(super) struct RecordScan<T> {
-    pub sieve: Arc<RecordSieve>,
+    pub matcher: Arc<RecordMatcher>,
     pub windows: MergedWindows<T>,
     /// The reasons that partitions were abandoned.
     pub failures: Vec<String>,
@@ -68,7 +68,7 @@ pub(super) struct RecordScan<T> {
     pub memory_wait: Duration,
     /// The memory for a record and its row, as a multiple of its size.
     pub copies: usize,
-    make_row: RowMaker<T>,
+    make_row: RowBuilder<T>,
     is_long: bool,
     stalls: u32,
 }
@@ -82,14 +82,14 @@ pub(super) struct ScanLimits {
 }
 
 /// Parses the record filter from a request.
-pub(super) fn filter_of(visit: &Visit) -> Result<Option<RecordFilter>, PageFailure> {
+pub(super) fn filter_of(visit: &PageContext) -> Result<Option<RecordFilter>, PageFailure> {
     RecordFilter::parse(|name| visit.text(name), visit.now_ms()).map_err(PageFailure::invalid)
 }
 
-impl RecordSieve {
+impl RecordMatcher {
     /// Call this after the offsets are selected, so that it knows the schemas of all their records.
     pub(super) async fn new(
-        visit: &Visit,
+        visit: &PageContext,
         client: &KafkaClient,
         topic: &str,
         filter: Option<RecordFilter>,
@@ -101,7 +101,7 @@ impl RecordSieve {
         let record_bytes_max = visit.record_bytes_max();
         let memory = visit.caller.memory();
         let undecoded = OnceLock::new();
-        Ok(Arc::new(RecordSieve {
+        Ok(Arc::new(RecordMatcher {
             topic,
             decoder,
             filter,
@@ -112,23 +112,23 @@ impl RecordSieve {
             delay_topic: OnceLock::new(),
             record_bytes_max,
             memory,
-            record_room: OnceLock::new(),
+            record_permit: OnceLock::new(),
             registry,
             client,
         }))
     }
 
-    /// Like [`RecordSieve::new`], but for a record list of this request's topic.
+    /// Like [`RecordMatcher::new`], but for a record list of this request's topic.
     pub(super) async fn for_list(
-        visit: &Visit,
+        visit: &PageContext,
         client: &KafkaClient,
         filter: Option<RecordFilter>,
     ) -> Result<Arc<Self>, PageFailure> {
-        let sieve = RecordSieve::new(visit, client, &visit.parameters[0], filter).await?;
+        let matcher = RecordMatcher::new(visit, client, &visit.parameters[0], filter).await?;
         if let Some(delay_topic) = Box::pin(DelayTopic::load(visit, client)).await {
-            _ = sieve.delay_topic.set(delay_topic);
+            _ = matcher.delay_topic.set(delay_topic);
         }
-        Ok(sieve)
+        Ok(matcher)
     }
 
     /// True if the record matches. A record that is too large to read always matches, so that no search silently misses
@@ -160,19 +160,19 @@ impl RecordSieve {
 impl<T: Send + 'static> RecordScan<T> {
     /// Creates a scan that is expected to return about `rows` rows.
     pub(super) fn new(
-        sieve: &Arc<RecordSieve>,
+        matcher: &Arc<RecordMatcher>,
         ranges: &OffsetRanges,
         order: ScanOrder,
         rows: usize,
-        make_row: RowMaker<T>,
+        make_row: RowBuilder<T>,
     ) -> RecordScan<T> {
         let windows = MergedWindows::new(ranges, order, rows);
-        let is_long = sieve.filter.is_some() || rows > PAGE_ROWS_MAX;
-        let sieve = Arc::clone(sieve);
+        let is_long = matcher.filter.is_some() || rows > PAGE_ROWS_MAX;
+        let matcher = Arc::clone(matcher);
         let memory_wait = MEMORY_WAIT;
-        let copies = if sieve.decoder.formats.iter().any(|format| format.expands()) { 4 } else { 2 };
+        let copies = if matcher.decoder.formats.iter().any(|format| format.expands()) { 4 } else { 2 };
         RecordScan {
-            sieve,
+            matcher,
             windows,
             failures: Vec::new(),
             deleted: 0,
@@ -194,13 +194,13 @@ impl<T: Send + 'static> RecordScan<T> {
 
     /// Returns the next rows whose position in the order is certain. Always makes progress, regardless of the limits.
     pub(super) async fn advance(&mut self, limits: ScanLimits) -> Result<Vec<T>, PageFailure> {
-        let began = self.sieve.env().now();
+        let began = self.matcher.env().now();
         let had_bytes = self.windows.bytes();
         let had_left = self.left();
         let mut rows = Vec::new();
         loop {
             rows.extend(std::iter::from_fn(|| self.windows.pop()).take(limits.rows - rows.len()));
-            let is_late = self.sieve.env().now() - began >= limits.time;
+            let is_late = self.matcher.env().now() - began >= limits.time;
             let is_over = (is_late || self.windows.bytes() - had_bytes >= limits.bytes) && self.left() < had_left;
             if rows.len() >= limits.rows || self.windows.is_spent() || is_over {
                 return Ok(rows);
@@ -221,10 +221,10 @@ impl<T: Send + 'static> RecordScan<T> {
 
     /// Fetches once from each partition that the merge is waiting for.
     async fn round(&mut self) -> Result<(), PageFailure> {
-        let sieve = Arc::clone(&self.sieve);
+        let matcher = Arc::clone(&self.matcher);
         let wanted = self.windows.wanted();
         let requested = wanted.iter().map(|window| (window.partition, window.next_fetch())).collect();
-        let mut responses = sieve.client.fetch_stored(&sieve.topic, &requested).await;
+        let mut responses = matcher.client.fetch_stored(&matcher.topic, &requested).await;
         let mut fetched = Vec::new();
         for mut window in wanted {
             let partition = window.partition;
@@ -233,7 +233,7 @@ impl<T: Send + 'static> RecordScan<T> {
                     fetched.push((window, batches));
                     continue;
                 }
-                Ok(None) => sieve.client.ends(&sieve.topic, partition).await,
+                Ok(None) => matcher.client.ends(&matcher.topic, partition).await,
                 Err(error) => Err(error),
             };
             match outcome.map_err(PageFailure::from) {
@@ -254,42 +254,42 @@ impl<T: Send + 'static> RecordScan<T> {
             for (partition, (offset, _)) in requested {
                 self.give_up(
                     partition,
-                    format!("{}-{partition}: the leader returned no data at offset {offset}", sieve.topic),
+                    format!("{}-{partition}: the leader returned no data at offset {offset}", matcher.topic),
                 );
             }
         } else if self.stalls > 1 {
-            sieve.env().sleep(STALL_PAUSE).await;
+            matcher.env().sleep(STALL_BACKOFF).await;
         }
         Ok(())
     }
 
     async fn take(&mut self, fetched: Vec<(ScanWindow, FetchedBatches)>) -> Result<(), PageFailure> {
         for (mut window, batches) in fetched {
-            let sieve = Arc::clone(&self.sieve);
+            let matcher = Arc::clone(&self.matcher);
             let make_row = self.make_row;
-            window.record_bytes_max = sieve.record_bytes_max;
+            window.record_bytes_max = matcher.record_bytes_max;
             let room =
-                sieve.memory.reserve_within(self.copies * window.held_bytes_max(&batches), self.memory_wait).await?;
+                matcher.memory.reserve_within(self.copies * window.held_bytes_max(&batches), self.memory_wait).await?;
             let job = move |worker: &mut SchemaWorker| {
                 let _room = room;
-                let deadline = sieve.env().now() + STEP_TIME_MAX;
-                let picked = window.take(batches, &mut |record| match sieve.filter {
-                    Some(_) if sieve.env().now() > deadline => Err("the search filter timed out".into()),
-                    _ => Ok(sieve.picks(record, worker)),
+                let deadline = matcher.env().now() + STEP_TIME_MAX;
+                let picked = window.take(batches, &mut |record| match matcher.filter {
+                    Some(_) if matcher.env().now() > deadline => Err("the search filter timed out".into()),
+                    _ => Ok(matcher.picks(record, worker)),
                 });
                 let row = |record: ScannedRecord| {
                     let offset = record.offset;
                     let timestamp_ms = record.timestamp_ms;
-                    MergedRow { offset, timestamp_ms, row: make_row(record, &sieve, worker) }
+                    MergedRow { offset, timestamp_ms, row: make_row(record, &matcher, worker) }
                 };
                 (window, picked.map(|picked| picked.into_iter().map(row).collect::<Vec<_>>()))
             };
-            let registry = &self.sieve.registry;
-            let done = if self.is_long { registry.work_in_turn(job).await } else { registry.work(job).await };
+            let registry = &self.matcher.registry;
+            let done = if self.is_long { registry.work_exclusive(job).await } else { registry.work(job).await };
             match done {
                 (window, Ok(rows)) => self.windows.put(window, rows),
                 (ScanWindow { partition, .. }, Err(why)) => {
-                    self.give_up(partition, format!("{}-{partition}: {why}", self.sieve.topic));
+                    self.give_up(partition, format!("{}-{partition}: {why}", self.matcher.topic));
                 }
             }
         }

@@ -14,11 +14,11 @@ use tokio::time::Instant;
 use super::filter::RecordFilter;
 use super::formats::PartFormat;
 use super::merge::offset_count;
-use super::scan::{RecordScan, RecordSieve, ScanLimits};
-use super::selection::{RecordSelection, chosen_link, order_of};
+use super::scan::{RecordMatcher, RecordScan, ScanLimits};
+use super::selection::{RecordSelection, order_of, selection_link};
 use super::table::{RecordRow, gaps, make_row, record_rows, record_table};
 use crate::kit::parts::{Tone, banner, empty};
-use crate::kit::{Link, PageFailure, PageOutcome, PageResponse, PageUpdate, Visit};
+use crate::kit::{Link, PageContext, PageFailure, PageOutcome, PageResponse, PageUpdate};
 use ottla_base::ids::PartitionIndex;
 use ottla_base::memory::FairPermit;
 use ottla_base::phrases::{byte_size, counted, grouped};
@@ -26,10 +26,10 @@ use ottla_tools::records::Partitioner;
 
 const FIRST_STEP: ScanLimits = ScanLimits { rows: 100, bytes: 128 << 20, time: Duration::from_secs(1) };
 const RUN: ScanLimits = ScanLimits { rows: 100, bytes: 16 << 30, time: Duration::from_secs(120) };
-const UPDATE_EVERY: Duration = Duration::from_millis(250);
+const UPDATE_INTERVAL: Duration = Duration::from_millis(250);
 
 struct RecordSearch {
-    visit: Visit,
+    visit: PageContext,
     selection: RecordSelection,
     scan: RecordScan<RecordRow>,
     /// The match, offset and byte counts of the steps before this request.
@@ -40,7 +40,7 @@ struct RecordSearch {
 }
 
 /// Runs the first step of a search in a topic with `count` partitions, and renders its card.
-pub(super) async fn first_step(visit: &Visit, count: usize, filter: RecordFilter) -> Result<Markup, PageFailure> {
+pub(super) async fn first_step(visit: &PageContext, count: usize, filter: RecordFilter) -> Result<Markup, PageFailure> {
     let advice = key_advice(visit, count, &filter);
     let mut search = RecordSearch::begin(visit, count, filter).await?;
     let rows = search.scan.collect(FIRST_STEP).await?;
@@ -60,14 +60,14 @@ pub(super) async fn first_step(visit: &Visit, count: usize, filter: RecordFilter
             } @else if rows.is_empty() && !goes_on {
                 (empty("No matching records", html! { p { "Try a shorter search term or fewer filters." } }))
             } @else {
-                (record_table(visit, &search.scan.sieve.columns, &rows, None))
+                (record_table(visit, &search.scan.matcher.columns, &rows, None))
             }
         }
     })
 }
 
 /// Streams the rest of a search to the script.
-pub(super) async fn updates(visit: Visit, count: usize, filter: RecordFilter) -> PageOutcome {
+pub(super) async fn updates(visit: PageContext, count: usize, filter: RecordFilter) -> PageOutcome {
     let search = RecordSearch::begin(&visit, count, filter).await?;
     let steps = stream::unfold(Some(Box::new(search)), |search| async {
         let mut search = search?;
@@ -79,7 +79,7 @@ pub(super) async fn updates(visit: Visit, count: usize, filter: RecordFilter) ->
 
 /// Suggests partitions to search for an exact key. A key is normally in one partition, but the hash that its producer
 /// used is unknown.
-fn key_advice(visit: &Visit, count: usize, filter: &RecordFilter) -> Markup {
+fn key_advice(visit: &PageContext, count: usize, filter: &RecordFilter) -> Markup {
     // With a decoder, the text is not the bytes that were hashed.
     let is_plain = matches!(visit.text(PartFormat::PARAMETERS[0]), "" | "string");
     let Some(key) = filter.exact_key().filter(|_| is_plain && count > 1 && visit.text("partition").is_empty()) else {
@@ -87,7 +87,7 @@ fn key_advice(visit: &Visit, count: usize, filter: &RecordFilter) -> Markup {
     };
     let link = |partitioner: Partitioner| {
         let partition = partitioner.partition(key.as_bytes(), count as PartitionIndex);
-        html! { a href=(chosen_link(visit, &[]).with("partition", partition)) { "partition " (partition) } }
+        html! { a href=(selection_link(visit, &[]).with("partition", partition)) { "partition " (partition) } }
     };
     html! {
         p.muted {
@@ -99,11 +99,11 @@ fn key_advice(visit: &Visit, count: usize, filter: &RecordFilter) -> Markup {
 }
 
 impl RecordSearch {
-    async fn begin(visit: &Visit, count: usize, filter: RecordFilter) -> Result<RecordSearch, PageFailure> {
+    async fn begin(visit: &PageContext, count: usize, filter: RecordFilter) -> Result<RecordSearch, PageFailure> {
         let (client, _permit) = visit.reader()?;
         let selection = RecordSelection::of(visit, &client, count).await?;
-        let sieve = RecordSieve::for_list(visit, &client, Some(filter)).await?;
-        let scan = RecordScan::new(&sieve, &selection.ranges, order_of(visit), RUN.rows, make_row);
+        let matcher = RecordMatcher::for_list(visit, &client, Some(filter)).await?;
+        let scan = RecordScan::new(&matcher, &selection.ranges, order_of(visit), RUN.rows, make_row);
         let before = ["found", "searched", "bytes"].map(|name| visit.text(name).parse().unwrap_or(0));
         Ok(RecordSearch { visit: visit.clone(), selection, scan, before, found: 0, began: client.env().now(), _permit })
     }
@@ -112,9 +112,11 @@ impl RecordSearch {
     async fn step(&mut self) -> (Vec<PageUpdate>, bool) {
         let room = RUN.rows - self.found;
         let bytes = RUN.bytes - self.scan.windows.bytes();
-        let mut rows = match self.scan.advance(ScanLimits { rows: room, bytes, time: UPDATE_EVERY }).await {
+        let mut rows = match self.scan.advance(ScanLimits { rows: room, bytes, time: UPDATE_INTERVAL }).await {
             Ok(rows) => rows,
-            Err(why) => return (vec![PageUpdate::append("gaps", banner(Tone::Bad, &why.message, html! {}))], false),
+            Err(why) => {
+                return (vec![PageUpdate::append("gaps", banner(Tone::Bad, &why.message, html! {}))], false);
+            }
         };
         let is_over = self.visit.state.env.now() - self.began >= RUN.time || self.scan.windows.bytes() >= RUN.bytes;
         if is_over {
@@ -122,7 +124,7 @@ impl RecordSearch {
         }
         self.found += rows.len();
         let mut updates = vec![
-            PageUpdate::append("rows", record_rows(&self.visit, &self.scan.sieve.columns, &rows)),
+            PageUpdate::append("rows", record_rows(&self.visit, &self.scan.matcher.columns, &rows)),
             PageUpdate::replace("progress", self.progress()),
         ];
         let gaps = gaps(&self.visit, &self.selection, &self.scan);
@@ -143,7 +145,7 @@ impl RecordSearch {
 
     fn next_link(&self) -> Link {
         let [found, searched, bytes] = self.tally();
-        let link = self.selection.between(chosen_link(&self.visit, &[]), &self.scan.windows.left());
+        let link = self.selection.between(selection_link(&self.visit, &[]), &self.scan.windows.left());
         link.with("found", found).with("searched", searched).with("bytes", bytes)
     }
 

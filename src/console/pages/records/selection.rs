@@ -13,9 +13,9 @@ use super::formats::PartFormat;
 use super::merge::OffsetRanges;
 use super::schema_choice;
 use super::window::ScanOrder;
-use crate::kit::{Link, PageFailure, Visit};
+use crate::kit::{Link, PageContext, PageFailure};
 use ottla_base::ids::{Offset, PartitionIndex};
-use ottla_client::{KafkaClient, PartitionName, Visible};
+use ottla_client::{IsolationLevel, KafkaClient, PartitionName};
 use ottla_tools::records::LogPosition;
 
 /// The maximum number of partitions shown together. Each one needs a fetch and an entry in every link.
@@ -53,7 +53,7 @@ pub(in crate::pages) async fn partition_count(client: &KafkaClient, topic: &str)
 }
 
 /// The requested sort order. It defaults to oldest first if the request specifies a start position.
-pub(super) fn order_of(visit: &Visit) -> ScanOrder {
+pub(super) fn order_of(visit: &PageContext) -> ScanOrder {
     match (visit.text("order"), visit.text("from")) {
         ("newest", _) | ("", "") => ScanOrder::NewestFirst,
         _ => ScanOrder::OldestFirst,
@@ -61,7 +61,7 @@ pub(super) fn order_of(visit: &Visit) -> ScanOrder {
 }
 
 /// A link to a page under a topic's Records tab. For this request's topic, it keeps the current display settings.
-pub(super) fn records_link(visit: &Visit, topic: &str, below: &[&str]) -> Link {
+pub(super) fn records_link(visit: &PageContext, topic: &str, below: &[&str]) -> Link {
     let link = visit.link(&[&["topics", topic, "records"][..], below].concat());
     let kept = DISPLAY
         .into_iter()
@@ -70,39 +70,43 @@ pub(super) fn records_link(visit: &Visit, topic: &str, below: &[&str]) -> Link {
     kept.fold(link, |link, name| link.with(name, visit.text(name)))
 }
 
-pub(super) fn record_link(visit: &Visit, topic: &str, partition: PartitionIndex, offset: Offset) -> Link {
+pub(super) fn record_link(visit: &PageContext, topic: &str, partition: PartitionIndex, offset: Offset) -> Link {
     records_link(visit, topic, &[&partition.to_string(), &offset.to_string()])
 }
 
 /// A link to a page under the Records tab of this request's topic, keeping the user's selection.
-pub(super) fn chosen_link(visit: &Visit, below: &[&str]) -> Link {
+pub(super) fn selection_link(visit: &PageContext, below: &[&str]) -> Link {
     let link = records_link(visit, &visit.parameters[0], below);
     CONDITIONS.into_iter().flatten().chain(CHOICES).fold(link, |link, name| link.with(name, visit.text(name)))
 }
 
 impl RecordSelection {
     /// Resolves the request's selection by querying the leaders of a topic with `count` partitions.
-    pub(super) async fn of(visit: &Visit, client: &KafkaClient, count: usize) -> Result<RecordSelection, PageFailure> {
+    pub(super) async fn of(
+        visit: &PageContext,
+        client: &KafkaClient,
+        count: usize,
+    ) -> Result<RecordSelection, PageFailure> {
         let topic = &*visit.parameters[0];
         let partitions = partitions_of(visit, count)?;
         let from = position_of(visit, "from", "From")?.unwrap_or(LogPosition::Start);
         let until = position_of(visit, "until", "Before")?.unwrap_or(LogPosition::End);
-        let after = places_of(visit, "after", partitions.start)?;
-        let before = places_of(visit, "before", partitions.start)?;
-        let mut questions = vec![(START, Visible::Committed), (END, Visible::Committed)];
+        let after = parse_positions(visit, "after", partitions.start)?;
+        let before = parse_positions(visit, "before", partitions.start)?;
+        let mut questions = vec![(START, IsolationLevel::Committed), (END, IsolationLevel::Committed)];
         for position in [from, until] {
             if let LogPosition::Time(ms) = position {
-                questions.push((ms.max(0), Visible::Committed));
+                questions.push((ms.max(0), IsolationLevel::Committed));
             }
         }
         let names: Vec<_> = partitions.clone().map(|partition| PartitionName::new(topic, partition)).collect();
-        let ask = |(time, visible): (i64, Visible)| {
+        let ask = |(time, visible): (i64, IsolationLevel)| {
             let times = names.iter().map(|name| (name.clone(), time)).collect();
             async move { client.offsets_at(&times, visible).await }
         };
         // Query the high watermarks first, so that they exceed the last stable offset only if a transaction is open,
         // however fast records arrive.
-        let high_watermarks = ask((END, Visible::Everything)).await;
+        let high_watermarks = ask((END, IsolationLevel::Everything)).await;
         let mut responses = join_all(questions.into_iter().map(ask)).await;
         responses.insert(2, high_watermarks);
         let mut selection = RecordSelection { first: partitions.start, ..RecordSelection::default() };
@@ -155,7 +159,7 @@ pub(super) fn within(range: Range<Offset>, bounds: &Range<Offset>) -> Range<Offs
     start..range.end.min(bounds.end).max(start)
 }
 
-fn partitions_of(visit: &Visit, count: usize) -> Result<Range<PartitionIndex>, PageFailure> {
+fn partitions_of(visit: &PageContext, count: usize) -> Result<Range<PartitionIndex>, PageFailure> {
     let all = 0..PartitionIndex::try_from(count).unwrap_or(PartitionIndex::MAX);
     match visit.number("partition", "Partition")? {
         Some(partition) if all.contains(&partition) => Ok(partition..partition + 1),
@@ -165,7 +169,7 @@ fn partitions_of(visit: &Visit, count: usize) -> Result<Range<PartitionIndex>, P
     }
 }
 
-fn position_of(visit: &Visit, name: &str, label: &str) -> Result<Option<LogPosition>, PageFailure> {
+fn position_of(visit: &PageContext, name: &str, label: &str) -> Result<Option<LogPosition>, PageFailure> {
     // The table shows times in UTC without saying so in each row, and people copy them from there.
     let parse = |text: &str| {
         let in_utc = |why| LogPosition::parse(&format!("{text}Z"), visit.now_ms()).map_err(|_| why);
@@ -175,8 +179,8 @@ fn position_of(visit: &Visit, name: &str, label: &str) -> Result<Option<LogPosit
     position.map_err(|why| PageFailure::invalid(format!("{label}: {why}")))
 }
 
-fn places_of(
-    visit: &Visit,
+fn parse_positions(
+    visit: &PageContext,
     name: &str,
     first: PartitionIndex,
 ) -> Result<BTreeMap<PartitionIndex, Offset>, PageFailure> {

@@ -6,14 +6,14 @@ use maud::{Markup, html};
 use regex::bytes::Regex;
 
 use super::columns::FieldColumns;
-use super::controls::column_choice;
+use super::controls::column_picker;
 use super::decoding::DecodedPart;
 use super::formats::PartFormat;
-use super::scan::{RecordScan, RecordSieve};
-use super::selection::{RecordSelection, chosen_link, order_of, record_link};
+use super::scan::{RecordMatcher, RecordScan};
+use super::selection::{RecordSelection, order_of, record_link, selection_link};
 use super::values::{clock, excerpt, excerpt_as};
 use super::window::{ScanOrder, ScannedRecord};
-use crate::kit::Visit;
+use crate::kit::PageContext;
 use crate::kit::parts::{Tone, badge, banner, name};
 use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
 use ottla_base::phrases::{byte_size, counted, printable};
@@ -50,15 +50,15 @@ struct FieldCell {
     is_number: bool,
 }
 
-pub(super) fn make_row(record: ScannedRecord, sieve: &RecordSieve, worker: &mut SchemaWorker) -> RecordRow {
-    let delivery = sieve.delay_topic.get().zip(record.content.as_ref());
+pub(super) fn make_row(record: ScannedRecord, matcher: &RecordMatcher, worker: &mut SchemaWorker) -> RecordRow {
+    let delivery = matcher.delay_topic.get().zip(record.content.as_ref());
     let delivery = delivery.map(|(topic, content)| topic.state_of(&record, content));
     let ScannedRecord { partition, offset, timestamp_ms, content, .. } = record;
     let Some(content) = content else {
         let value = ValueCells::Whole(badge(Tone::Warn, "too large to display"));
         return RecordRow { partition, offset, timestamp_ms, delivery, key: html! {}, value, bytes: None };
     };
-    let marker = |part| sieve.filter.as_ref().and_then(|filter| filter.marker(part));
+    let marker = |part| matcher.filter.as_ref().and_then(|filter| filter.marker(part));
     let line = |part: KeyOrValue, decoded: &DecodedPart| {
         let shown = excerpt_as(decoded.format, &decoded.bytes, EXCERPT_BYTES[part as usize], marker(part));
         html! {
@@ -66,18 +66,18 @@ pub(super) fn make_row(record: ScannedRecord, sieve: &RecordSieve, worker: &mut 
             @if let Some(why) = &decoded.failure { small.clip { "Not decoded: " (name(why)) } }
         }
     };
-    let key = match sieve.decoder.decode(&content, KeyOrValue::Key, worker) {
+    let key = match matcher.decoder.decode(&content, KeyOrValue::Key, worker) {
         Some(decoded) => line(KeyOrValue::Key, &decoded),
         None => html! { span.muted { "null" } },
     };
-    let value = match sieve.decoder.decode(&content, KeyOrValue::Value, worker) {
+    let value = match matcher.decoder.decode(&content, KeyOrValue::Value, worker) {
         Some(decoded) => {
             // Field number 0 is invalid, so the first byte of a Protobuf message is at least 8.
             let may_be_protobuf = || decoded.bytes.first().is_some_and(|tag| *tag >= 8) && is_binary(&decoded.bytes);
             if decoded.format == PartFormat::Auto && decoded.failure.is_none() && may_be_protobuf() {
-                sieve.has_binary_value.store(true, Ordering::Relaxed);
+                matcher.has_binary_value.store(true, Ordering::Relaxed);
             }
-            match sieve.columns.cells(&decoded.bytes, |json| field_cell(json, marker(KeyOrValue::Value))) {
+            match matcher.columns.cells(&decoded.bytes, |json| field_cell(json, marker(KeyOrValue::Value))) {
                 Some(cells) if decoded.failure.is_none() => ValueCells::Fields(cells),
                 _ => ValueCells::Whole(line(KeyOrValue::Value, &decoded)),
             }
@@ -96,7 +96,7 @@ fn field_cell(json: &str, marker: Option<&Regex>) -> FieldCell {
 
 /// A table of records whose body has the ID `rows`. A live tail sets `rows_max` and has a fixed sort order.
 pub(super) fn record_table(
-    visit: &Visit,
+    visit: &PageContext,
     columns: &FieldColumns,
     rows: &[RecordRow],
     rows_max: Option<usize>,
@@ -112,7 +112,7 @@ pub(super) fn record_table(
     let fields = columns.names();
     let timestamp = html! { "Timestamp (" span.zone { "UTC" } ")" };
     html! {
-        (column_choice(visit, columns))
+        (column_picker(visit, columns))
         div.scroll role="region" aria-label="Records" tabindex="0" { table.records.with-fields[!fields.is_empty()] {
             thead { tr {
                 th.number scope="col" { "Offset" }
@@ -121,7 +121,7 @@ pub(super) fn record_table(
                     th scope="col" { (timestamp) }
                 } @else {
                     th scope="col" aria-sort=(state) {
-                        a href=(chosen_link(visit, &[]).with("order", other)) title={ "Show " (other) " first" } {
+                        a href=(selection_link(visit, &[]).with("order", other)) title={ "Show " (other) " first" } {
                             (timestamp)
                         }
                     }
@@ -138,7 +138,7 @@ pub(super) fn record_table(
     }
 }
 
-pub(super) fn record_rows(visit: &Visit, columns: &FieldColumns, rows: &[RecordRow]) -> Markup {
+pub(super) fn record_rows(visit: &PageContext, columns: &FieldColumns, rows: &[RecordRow]) -> Markup {
     let fields = columns.names();
     let span = Some(fields.len()).filter(|span| *span > 1);
     html! {
@@ -173,22 +173,22 @@ pub(super) fn table_width(columns: &FieldColumns) -> usize {
 }
 
 /// The notices above a list: which records are missing and why, and what is needed to understand the others.
-pub(super) fn gaps(visit: &Visit, selection: &RecordSelection, scan: &RecordScan<RecordRow>) -> Markup {
+pub(super) fn gaps(visit: &PageContext, selection: &RecordSelection, scan: &RecordScan<RecordRow>) -> Markup {
     let failures: Vec<_> = selection.failures.iter().chain(&scan.failures).collect();
     html! {
-        @if let Some(topic) = scan.sieve.delay_topic.get() { (topic.notice(visit)) }
-        @for (part, decoder) in KeyOrValue::BOTH.into_iter().zip(&scan.sieve.decoder.proto_decoders) {
+        @if let Some(topic) = scan.matcher.delay_topic.get() { (topic.notice(visit)) }
+        @for (part, decoder) in KeyOrValue::BOTH.into_iter().zip(&scan.matcher.decoder.proto_decoders) {
             @if let Some(Err(why)) = decoder {
                 (banner(Tone::Warn, &format!("Cannot decode {}s as Protobuf", part.name()), html! {
                     p { "Cause: " (name(why)) "." }
                 }))
             }
         }
-        @if scan.sieve.has_binary_value.load(Ordering::Relaxed) {
-            @let link = chosen_link(visit, &[]).with(PartFormat::PARAMETERS[1], PartFormat::Protobuf.parameter());
+        @if scan.matcher.has_binary_value.load(Ordering::Relaxed) {
+            @let link = selection_link(visit, &[]).with(PartFormat::PARAMETERS[1], PartFormat::Protobuf.parameter());
             p.muted { "Some values are binary and have no schema ID. " a href=(link) { "Decode as Protobuf" } }
         }
-        @if let Some(first) = scan.sieve.mismatch.get() {
+        @if let Some(first) = scan.matcher.mismatch.get() {
             (banner(Tone::Warn, "Some records could not be compared and were skipped", html! { p { (name(first)) } }))
         }
         @if !failures.is_empty() {
@@ -196,7 +196,7 @@ pub(super) fn gaps(visit: &Visit, selection: &RecordSelection, scan: &RecordScan
                 @for why in failures.iter().take(FAILURES_SHOWN_MAX) { p { (name(why)) } }
             }))
         }
-        @if let Some(first) = scan.sieve.undecoded.get() {
+        @if let Some(first) = scan.matcher.undecoded.get() {
             (banner(Tone::Warn, "Some records could not be decoded and were searched as raw bytes", html! {
                 p { "First failure: " (name(first)) }
             }))

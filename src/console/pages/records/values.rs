@@ -14,15 +14,15 @@ use super::formats::PartFormat;
 use ottla_base::ids::WallMillis;
 use ottla_base::phrases::{byte_size, printable};
 use ottla_base::timestamps::timestamp_text;
-use ottla_tools::records::json_text::{JsonPiece, indent, indented, is_json, readable};
+use ottla_tools::records::json_text::{JsonFragmentKind, indent, indented, is_json, readable};
 
 /// The maximum number of bytes that a page shows of text, and of binary data.
 const TEXT_BYTES_MAX: usize = 1 << 20;
 const HEX_BYTES_MAX: usize = 16 << 10;
 /// Longer JSON is not syntax-highlighted, because highlighting needs an element for each token.
-const COLOURED_BYTES_MAX: usize = 32 << 10;
+const HIGHLIGHT_BYTES_MAX: usize = 32 << 10;
 /// The amount of context shown before a match that is far into a text.
-const LEAD_BYTES: usize = 24;
+const CONTEXT_BYTES: usize = 24;
 
 /// Returns the bytes as text, unless they are more likely binary, such as a four-byte number.
 pub(super) fn as_text(bytes: &[u8]) -> Option<&str> {
@@ -74,7 +74,7 @@ pub(super) fn excerpt_as(format: PartFormat, bytes: &[u8], bytes_max: usize, mar
     let found = marker.and_then(|marker| marker.find(text.as_bytes())).filter(|found| !found.is_empty());
     let found =
         found.map_or(0..0, |found| text.floor_char_boundary(found.start())..text.ceil_char_boundary(found.end()));
-    let start = if found.start > 2 * LEAD_BYTES { text.ceil_char_boundary(found.start - LEAD_BYTES) } else { 0 };
+    let start = if found.start > 2 * CONTEXT_BYTES { text.ceil_char_boundary(found.start - CONTEXT_BYTES) } else { 0 };
     let end = text.floor_char_boundary(found.start + bytes_max);
     let is_structured = text.starts_with(['{', '[']);
     let line = |piece: &str| match is_structured && piece.contains('\n') {
@@ -95,8 +95,8 @@ pub(super) fn whole(format: PartFormat, bytes: &[u8]) -> (&'static str, Markup) 
     let may_indent = format != PartFormat::String;
     let (kind, shown_bytes, shown) = match text_of(format, bytes).as_deref() {
         Some("") => return ("Empty", html! { p.muted { "Zero bytes (not null)." } }),
-        Some(text) if may_indent && text.len() <= COLOURED_BYTES_MAX && is_json(text) => {
-            ("JSON", bytes.len(), coloured(text))
+        Some(text) if may_indent && text.len() <= HIGHLIGHT_BYTES_MAX && is_json(text) => {
+            ("JSON", bytes.len(), highlight(text))
         }
         Some(text) => match Some(text).filter(|text| may_indent && text.len() <= TEXT_BYTES_MAX).and_then(indented) {
             Some(json) => ("JSON", bytes.len(), html! { (printable_lines(&json)) }),
@@ -128,16 +128,16 @@ fn text_of(format: PartFormat, bytes: &[u8]) -> Option<Cow<'_, str>> {
     Some(if format == PartFormat::String { text.into() } else { readable(text) })
 }
 
-fn coloured(json: &str) -> Markup {
+fn highlight(json: &str) -> Markup {
     let mut pieces = Vec::new();
     indent(json, |kind, piece| pieces.push((kind, piece)));
     html! {
         @for (kind, piece) in pieces {
             @match kind {
-                JsonPiece::Frame => (piece),
-                JsonPiece::Text => (printable(piece)),
-                JsonPiece::Name => span.json-name { (printable(piece)) },
-                JsonPiece::Literal => span.json-literal { (piece) },
+                JsonFragmentKind::Frame => (piece),
+                JsonFragmentKind::Text => (printable(piece)),
+                JsonFragmentKind::Name => span.json-name { (printable(piece)) },
+                JsonFragmentKind::Literal => span.json-literal { (piece) },
             }
         }
     }

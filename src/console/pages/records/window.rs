@@ -13,7 +13,7 @@ use bytes::Bytes;
 
 use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
 use ottla_client::FetchedBatches;
-use ottla_records::{BatchHeader, Codec, Record, RecordChoice, batches, visit_bounded};
+use ottla_records::{BatchHeader, BatchRecordSelection, Codec, Record, batches, visit_bounded};
 
 /// A record with more headers is reported but not read.
 pub(super) const HEADERS_MAX: usize = 10_000;
@@ -39,7 +39,7 @@ pub(super) struct ScannedRecord {
 }
 
 /// Decides whether a record matches. An error ends the scan of its partition.
-pub(super) type RecordPicker<'a> = &'a mut dyn FnMut(&ScannedRecord) -> Result<bool, String>;
+pub(super) type RecordPredicate<'a> = &'a mut dyn FnMut(&ScannedRecord) -> Result<bool, String>;
 
 /// The part of a partition that remains to be read.
 #[derive(Clone, Debug)]
@@ -99,7 +99,7 @@ impl ScanWindow {
     pub(super) fn take(
         &mut self,
         fetched: FetchedBatches,
-        picks: RecordPicker<'_>,
+        picks: RecordPredicate<'_>,
     ) -> Result<Vec<ScannedRecord>, String> {
         let from = self.next_fetch().0;
         let stored = fetched.records.clone();
@@ -140,7 +140,7 @@ impl ScanWindow {
         &mut self,
         data: &[(BatchHeader, Bytes)],
         next: Offset,
-        picks: RecordPicker<'_>,
+        picks: RecordPredicate<'_>,
     ) -> Result<Vec<ScannedRecord>, String> {
         let mut picked = Vec::new();
         let keep = self.keep;
@@ -168,7 +168,7 @@ impl ScanWindow {
         &mut self,
         data: &[(BatchHeader, Bytes)],
         from: Offset,
-        picks: RecordPicker<'_>,
+        picks: RecordPredicate<'_>,
     ) -> Result<Vec<ScannedRecord>, String> {
         let mut picked = Vec::new();
         let bytes_max = self.bytes + self.step_bytes();
@@ -211,8 +211,10 @@ impl ScanWindow {
         (header, batch): &(BatchHeader, Bytes),
         mut take: impl FnMut(ScannedRecord, usize) -> Result<bool, String>,
     ) -> Result<bool, String> {
-        let choice =
-            RecordChoice { offsets: self.left.start..=self.left.end - 1, record_bytes_max: self.record_bytes_max };
+        let choice = BatchRecordSelection {
+            offsets: self.left.start..=self.left.end - 1,
+            record_bytes_max: self.record_bytes_max,
+        };
         let ended = visit_bounded(batch, &choice, HEADERS_MAX, |found| {
             let (offset, timestamp_ms) = match &found {
                 Ok(record) => (record.offset(header), record.timestamp(header)),

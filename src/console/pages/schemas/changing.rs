@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::versions::{render, versions_of};
 use crate::kit::forms::field;
 use crate::kit::parts::{Tone, banner, card};
-use crate::kit::{ConsolePage, Link, MenuEntry, PageFailure, PageOutcome, PageResponse, Visit};
+use crate::kit::{ConsolePage, Link, MenuEntry, PageContext, PageFailure, PageOutcome, PageResponse};
 use crate::pages::records::subject_link;
 use ottla_base::phrases::counted;
 use ottla_registry::{RegistryRequest, RegistrySnapshot};
@@ -25,16 +25,16 @@ const LEVELS: [(&str, &str); 8] = [
     ("NONE", "NONE: compatibility is not checked"),
 ];
 
-pub(super) fn deletion_link(visit: &Visit, subject: &str) -> Link {
+pub(super) fn deletion_link(visit: &PageContext, subject: &str) -> Link {
     visit.link(&["schemas", "delete"]).with("name", subject)
 }
 
-pub(super) async fn preview_deletion(visit: Visit) -> PageOutcome {
+pub(super) async fn preview_deletion(visit: PageContext) -> PageOutcome {
     render(visit, deletion_page).await
 }
 
-pub(super) async fn delete(visit: Visit) -> PageOutcome {
-    let subject = named_subject(&visit)?;
+pub(super) async fn delete(visit: PageContext) -> PageOutcome {
+    let subject = requested_subject(&visit)?;
     let version = visit.number::<u32>("version", "Version")?;
     let number = version.map(|version| version.to_string());
     let path = Vec::from_iter(["subjects", subject].into_iter().chain(number.iter().flat_map(|it| ["versions", it])));
@@ -50,8 +50,8 @@ pub(super) async fn delete(visit: Visit) -> PageOutcome {
     }
 }
 
-pub(super) async fn set_level(visit: Visit) -> PageOutcome {
-    let subject = named_subject(&visit)?;
+pub(super) async fn set_level(visit: PageContext) -> PageOutcome {
+    let subject = requested_subject(&visit)?;
     let level = visit.form.as_ref().and_then(|form| form.get("level"));
     let level = level.ok_or_else(|| PageFailure::invalid("Select a compatibility level"))?;
     // Null removes the level, and keeps the subject's other settings.
@@ -66,8 +66,8 @@ pub(super) async fn set_level(visit: Visit) -> PageOutcome {
 }
 
 /// The form that sets the compatibility level. Renders nothing if the caller may not change it.
-pub(super) fn level_form(visit: &Visit, schemas: &RegistrySnapshot, subject: &str) -> Markup {
-    if !schemas.allows_to("PUT", &["config", subject]) {
+pub(super) fn level_form(visit: &PageContext, schemas: &RegistrySnapshot, subject: &str) -> Markup {
+    if !schemas.allows_method("PUT", &["config", subject]) {
         return html! {};
     }
     let own: Value = schemas.get(&["config", subject], "").unwrap_or_default();
@@ -82,14 +82,14 @@ pub(super) fn level_form(visit: &Visit, schemas: &RegistrySnapshot, subject: &st
 }
 
 /// An empty name would address the registry's global configuration.
-fn named_subject(visit: &Visit) -> Result<&str, PageFailure> {
+fn requested_subject(visit: &PageContext) -> Result<&str, PageFailure> {
     visit
         .exact("name")
         .filter(|name| !name.trim().is_empty())
         .ok_or_else(|| PageFailure::not_found("Subject not found"))
 }
 
-fn deletion_page(visit: &Visit, schemas: Option<&RegistrySnapshot>) -> Result<ConsolePage, PageFailure> {
+fn deletion_page(visit: &PageContext, schemas: Option<&RegistrySnapshot>) -> Result<ConsolePage, PageFailure> {
     let (schemas, subject, versions) = versions_of(visit, schemas)?;
     let (title, effect, action) = match visit.number::<i32>("version", "Version")? {
         Some(version) if !versions.contains(&version) => {
@@ -110,7 +110,7 @@ fn deletion_page(visit: &Visit, schemas: Option<&RegistrySnapshot>) -> Result<Co
                  ignore deleted schemas.";
     let body = html! {
         (banner(Tone::Warn, &effect, html! { p { (after) } }))
-        @if schemas.allows_to("DELETE", &["subjects", subject]) {
+        @if schemas.allows_method("DELETE", &["subjects", subject]) {
             form.row method="post" action=(action) {
                 button.primary.danger { (title) }
                 a.button href=(subject_link(visit, subject)) { "Cancel" }

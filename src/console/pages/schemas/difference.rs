@@ -11,7 +11,7 @@ use crate::pages::records::printable_lines;
 use ottla_base::phrases::counted;
 
 /// Comparing two unrelated schemas takes quadratic time.
-pub(super) const DIFFERENCE_TIMEOUT: Duration = Duration::from_millis(500);
+pub(super) const DIFF_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The number of unchanged lines shown on each side of a change.
 const CONTEXT_LINES: usize = 6;

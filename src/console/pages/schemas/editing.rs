@@ -8,11 +8,11 @@ use maud::{Markup, html};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::difference::{DIFFERENCE_TIMEOUT, LineChange, changed_lines, line_changes};
-use super::versions::{ShownReference, ShownVersion, compatibility, edit_link, version, versions_of};
+use super::difference::{DIFF_TIMEOUT, LineChange, changed_lines, line_changes};
+use super::versions::{SchemaReferenceView, SchemaVersionView, compatibility, edit_link, version, versions_of};
 use crate::kit::forms::{field, hidden};
 use crate::kit::parts::{Tone, banner, card, name};
-use crate::kit::{ConsolePage, MenuEntry, PageFailure, PageOutcome, PageResponse, Visit};
+use crate::kit::{ConsolePage, MenuEntry, PageContext, PageFailure, PageOutcome, PageResponse};
 use crate::pages::records::{subject_link, type_name};
 use ottla_registry::RegistryRequest;
 
@@ -28,12 +28,12 @@ const EXAMPLE: &str = r#"{
 struct EditedSubject {
     name: String,
     /// `None` for a new subject.
-    latest: Option<ShownVersion>,
+    latest: Option<SchemaVersionView>,
     level: Option<String>,
 }
 
 #[derive(Deserialize)]
-struct CompatibilityVerdict {
+struct CompatibilityOutcome {
     is_compatible: bool,
     messages: Vec<String>,
 }
@@ -44,12 +44,12 @@ struct RegisteredVersion {
     version: i32,
 }
 
-pub(super) async fn show(visit: Visit) -> PageOutcome {
+pub(super) async fn show(visit: PageContext) -> PageOutcome {
     page(&visit, &EditedSubject::of(&visit).await?, html! {}).show()
 }
 
 /// Registers the schema if the Register button was pressed, and otherwise previews it.
-pub(super) async fn apply(visit: Visit) -> PageOutcome {
+pub(super) async fn apply(visit: PageContext) -> PageOutcome {
     let subject = EditedSubject::of(&visit).await?;
     let outcome = async {
         subject.check_unchanged(&visit).await?;
@@ -63,7 +63,7 @@ pub(super) async fn apply(visit: Visit) -> PageOutcome {
 }
 
 impl EditedSubject {
-    async fn of(visit: &Visit) -> Result<EditedSubject, PageFailure> {
+    async fn of(visit: &PageContext) -> Result<EditedSubject, PageFailure> {
         let registry = visit.registry();
         let visit = visit.clone();
         let schemas = registry.snapshot(&visit.caller).await?;
@@ -79,7 +79,7 @@ impl EditedSubject {
         registry.work(move |_| read()).await
     }
 
-    async fn check_unchanged(&self, visit: &Visit) -> Result<(), PageFailure> {
+    async fn check_unchanged(&self, visit: &PageContext) -> Result<(), PageFailure> {
         let Some(latest) = &self.latest else {
             if self.name.is_empty() {
                 return Err(PageFailure::invalid("Subject: enter a name, such as orders-value"));
@@ -104,7 +104,7 @@ impl EditedSubject {
 }
 
 /// Parses the form into a version that is not registered yet.
-fn draft(visit: &Visit) -> Result<ShownVersion, PageFailure> {
+fn draft(visit: &PageContext) -> Result<SchemaVersionView, PageFailure> {
     let schema = visit.text("schema").replace("\r\n", "\n");
     // The registry would interpret an empty schema as the latest version.
     if schema.is_empty() {
@@ -117,20 +117,20 @@ fn draft(visit: &Visit) -> Result<ShownVersion, PageFailure> {
     });
     let references = references.collect::<Result<_, _>>()?;
     let schema_type = visit.text("type").to_owned();
-    Ok(ShownVersion { version: 0, id: 0, schema_type, references, schema, ts: 0 })
+    Ok(SchemaVersionView { version: 0, id: 0, schema_type, references, schema, ts: 0 })
 }
 
-fn reference(line: &str) -> Option<ShownReference> {
+fn reference(line: &str) -> Option<SchemaReferenceView> {
     let (names, version) = line.rsplit_once('@')?;
     let (name, subject) = names.rsplit_once('=').unwrap_or((names, names));
-    Some(ShownReference { name: name.to_owned(), subject: subject.to_owned(), version: version.parse().ok()? })
+    Some(SchemaReferenceView { name: name.to_owned(), subject: subject.to_owned(), version: version.parse().ok()? })
 }
 
-fn body_of(draft: &ShownVersion) -> Value {
+fn body_of(draft: &SchemaVersionView) -> Value {
     json!({"schemaType": draft.schema_type, "schema": draft.schema, "references": draft.references})
 }
 
-async fn register(visit: &Visit, subject: &EditedSubject, draft: &ShownVersion) -> PageOutcome {
+async fn register(visit: &PageContext, subject: &EditedSubject, draft: &SchemaVersionView) -> PageOutcome {
     let request = RegistryRequest { method: "POST", path: &["subjects", &subject.name, "versions"], query: "" };
     let RegisteredVersion { id, version } =
         visit.registry().send(&visit.caller, request, Some(&body_of(draft))).await?;
@@ -141,11 +141,15 @@ async fn register(visit: &Visit, subject: &EditedSubject, draft: &ShownVersion) 
     PageResponse::done(subject_link(visit, &subject.name).with("version", version), notice)
 }
 
-async fn preview(visit: &Visit, subject: &EditedSubject, draft: ShownVersion) -> Result<Markup, PageFailure> {
+async fn preview(
+    visit: &PageContext,
+    subject: &EditedSubject,
+    draft: SchemaVersionView,
+) -> Result<Markup, PageFailure> {
     let path = ["compatibility", "subjects", &subject.name, "versions"];
     let registry = visit.registry();
     let request = RegistryRequest { method: "POST", path: &path, query: "verbose=true" };
-    let verdict: CompatibilityVerdict = registry.send(&visit.caller, request, Some(&body_of(&draft))).await?;
+    let verdict: CompatibilityOutcome = registry.send(&visit.caller, request, Some(&body_of(&draft))).await?;
     let (tone, sentence) = match (verdict.is_compatible, &subject.latest, subject.level.as_deref()) {
         (false, ..) => (Tone::Warn, "The registry would reject this schema".to_owned()),
         (true, None, _) => (Tone::Good, "The schema is valid. It would be the subject's first version".to_owned()),
@@ -160,7 +164,7 @@ async fn preview(visit: &Visit, subject: &EditedSubject, draft: ShownVersion) ->
     let verdict = html! { (banner(tone, &sentence, findings)) (warnings) };
     let Some(latest) = &subject.latest else { return Ok(verdict) };
     let old = latest.compared();
-    let deadline = visit.state.env.now() + DIFFERENCE_TIMEOUT;
+    let deadline = visit.state.env.now() + DIFF_TIMEOUT;
     let compare = move || {
         let new = draft.compared();
         let changes = line_changes(&old, &new, deadline);
@@ -185,13 +189,13 @@ fn readable(message: &str) -> Option<String> {
     Some(described.map_or(message, |text| text.trim_end_matches('}').trim_matches(['\'', '"'])).to_owned())
 }
 
-fn page(visit: &Visit, subject: &EditedSubject, preview: Markup) -> ConsolePage {
+fn page(visit: &PageContext, subject: &EditedSubject, preview: Markup) -> ConsolePage {
     let latest = subject.latest.as_ref();
     let references = latest.iter().flat_map(|latest| &latest.references).fold(String::new(), |mut text, to| {
         let _ = writeln!(text, "{}={}@{}", to.name, to.subject, to.version);
         text
     });
-    let text = latest.map(ShownVersion::formatted).unwrap_or_default();
+    let text = latest.map(SchemaVersionView::formatted).unwrap_or_default();
     let schema_type = latest.map_or(TYPES[0], |it| &it.schema_type);
     let (action, back) = match latest {
         Some(_) => (edit_link(visit, &subject.name), subject_link(visit, &subject.name)),

@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
 
 use crate::kit::parts::{Tone, banner, name};
-use crate::kit::{ConsolePage, Link, PageFailure, PageOutcome, Visit};
+use crate::kit::{ConsolePage, Link, PageContext, PageFailure, PageOutcome};
 use ottla_base::ids::WallMillis;
 use ottla_registry::RegistrySnapshot;
 use ottla_schemas::{SchemaType, ignored_decimals};
@@ -13,24 +13,24 @@ use ottla_tools::records::json_text::indented;
 /// A schema version, as the registry returns it.
 #[derive(Clone, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct ShownVersion {
+pub(super) struct SchemaVersionView {
     pub version: i32,
     pub id: i32,
     pub schema_type: String,
     #[serde(default)]
-    pub references: Vec<ShownReference>,
+    pub references: Vec<SchemaReferenceView>,
     pub schema: String,
     pub ts: WallMillis,
 }
 
 #[derive(Clone, Deserialize, Serialize)]
-pub(super) struct ShownReference {
+pub(super) struct SchemaReferenceView {
     pub name: String,
     pub subject: String,
     pub version: i32,
 }
 
-impl ShownVersion {
+impl SchemaVersionView {
     pub(super) fn formatted(&self) -> String {
         indented(&self.schema).unwrap_or_else(|| self.schema.clone())
     }
@@ -46,7 +46,7 @@ impl ShownVersion {
     /// The text to use in a diff. It has a line for each reference, because versions may differ only in their
     /// references.
     pub(super) fn compared(&self) -> String {
-        let line = |to: &ShownReference| format!("// {} is version {} of {}\n", to.name, to.version, to.subject);
+        let line = |to: &SchemaReferenceView| format!("// {} is version {} of {}\n", to.name, to.version, to.subject);
         self.references.iter().map(line).chain([self.formatted()]).collect()
     }
 }
@@ -54,8 +54,8 @@ impl ShownVersion {
 /// Builds a page off the runtime's threads, from a current snapshot of the registry. `page` receives `None` in a
 /// cluster without schemas.
 pub(super) async fn render(
-    visit: Visit,
-    page: fn(&Visit, Option<&RegistrySnapshot>) -> Result<ConsolePage, PageFailure>,
+    visit: PageContext,
+    page: fn(&PageContext, Option<&RegistrySnapshot>) -> Result<ConsolePage, PageFailure>,
 ) -> PageOutcome {
     let registry = visit.registry();
     let schemas = registry.snapshot(&visit.caller).await?;
@@ -64,7 +64,7 @@ pub(super) async fn render(
 
 /// The subject that a request names, and its versions.
 pub(super) fn versions_of<'a>(
-    visit: &'a Visit,
+    visit: &'a PageContext,
     schemas: Option<&'a RegistrySnapshot>,
 ) -> Result<(&'a RegistrySnapshot, &'a str, Vec<i32>), PageFailure> {
     let subject = visit.exact("name").filter(|subject| !subject.is_empty());
@@ -77,7 +77,7 @@ pub(super) fn version(
     schemas: &RegistrySnapshot,
     subject: &str,
     version: Option<i32>,
-) -> Result<ShownVersion, PageFailure> {
+) -> Result<SchemaVersionView, PageFailure> {
     let version = version.map_or("latest".to_owned(), |version| version.to_string());
     Ok(schemas.get(&["subjects", subject, "versions", &version], "referenceFormat=qualified")?)
 }
@@ -89,6 +89,6 @@ pub(super) fn compatibility(schemas: &RegistrySnapshot, subject: &str) -> Option
     Some(config.get("compatibilityLevel")?.as_str()?.to_owned())
 }
 
-pub(super) fn edit_link(visit: &Visit, subject: &str) -> Link {
+pub(super) fn edit_link(visit: &PageContext, subject: &str) -> Link {
     visit.link(&["schemas", "edit"]).with("name", subject)
 }

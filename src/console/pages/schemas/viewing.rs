@@ -5,12 +5,12 @@ use std::cell::OnceCell;
 use maud::{Markup, html};
 
 use super::changing::{deletion_link, level_form};
-use super::colours::coloured;
-use super::difference::{DIFFERENCE_TIMEOUT, LineChange, changed_lines, line_changes};
-use super::versions::{ShownReference, ShownVersion, compatibility, edit_link, render, version, versions_of};
+use super::colours::highlight;
+use super::difference::{DIFF_TIMEOUT, LineChange, changed_lines, line_changes};
+use super::versions::{SchemaReferenceView, SchemaVersionView, compatibility, edit_link, render, version, versions_of};
 use crate::kit::forms::{field, hidden};
 use crate::kit::parts::{Tone, badge, card, command, empty, moment, name, none, properties};
-use crate::kit::{ConsolePage, Link, Listing, MenuEntry, PageOutcome, Visit};
+use crate::kit::{ConsolePage, Link, Listing, MenuEntry, PageContext, PageOutcome};
 use crate::pages::records::{subject_link, type_name};
 use ottla_base::phrases::{counted, grouped, printable};
 use ottla_registry::RegistrySnapshot;
@@ -23,10 +23,10 @@ struct VersionRow<'a> {
     schemas: &'a RegistrySnapshot,
     subject: &'a str,
     version: Option<i32>,
-    found: OnceCell<Option<ShownVersion>>,
+    found: OnceCell<Option<SchemaVersionView>>,
 }
 
-pub(super) async fn list(visit: Visit) -> PageOutcome {
+pub(super) async fn list(visit: PageContext) -> PageOutcome {
     render(visit, |visit, schemas| {
         let subjects: Vec<String> = schemas.map_or(Ok(Vec::new()), |schemas| schemas.get(&["subjects"], ""))?;
         let rows = schemas.iter().flat_map(|schemas| subjects.iter().map(|it| VersionRow::new(schemas, it, None)));
@@ -48,13 +48,13 @@ pub(super) async fn list(visit: Visit) -> PageOutcome {
     .await
 }
 
-pub(super) async fn subject(visit: Visit) -> PageOutcome {
+pub(super) async fn subject(visit: PageContext) -> PageOutcome {
     render(visit, |visit, schemas| {
         let (schemas, subject, versions) = versions_of(visit, schemas)?;
         let shown = version(schemas, subject, visit.number("version", "Version")?)?;
         let rows: Vec<_> = versions.iter().rev().map(|it| VersionRow::new(schemas, subject, Some(*it))).collect();
         let before = |version: i32| versions.iter().rev().find(|other| **other < version);
-        let changes = |version: i32| before(version).map(|from| difference_link(visit, subject, *from, version));
+        let changes = |version: i32| before(version).map(|from| diff_link(visit, subject, *from, version));
         let table = Listing::titled("Versions", &rows)
             .column("Version", |row| {
                 let number = row.version.unwrap_or_default();
@@ -70,17 +70,17 @@ pub(super) async fn subject(visit: Visit) -> PageOutcome {
                 html! { @if let Some(link) = link { a.button.small href=(link) { "Changes" } } }
             })
             .render(visit);
-        let may_delete = schemas.allows_to("DELETE", &["subjects", subject]);
+        let may_delete = schemas.allows_method("DELETE", &["subjects", subject]);
         let deletion = deletion_link(visit, subject);
         let text = html! {
-            pre.code { "\n" (coloured(&shown.formatted())) }
+            pre.code { "\n" (highlight(&shown.formatted())) }
             @if may_delete {
                 @let link = deletion.clone().with("version", shown.version);
                 div.row { a.button.small.danger href=(link) { "Delete this version" } }
             }
         };
         let actions = html! {
-            @if schemas.allows_to("POST", &["subjects", subject, "versions"]) {
+            @if schemas.allows_method("POST", &["subjects", subject, "versions"]) {
                 a.button.primary href=(edit_link(visit, subject)) { "New version" }
             }
             @if may_delete { a.button.danger href=(deletion) { "Delete" } }
@@ -105,7 +105,7 @@ pub(super) async fn subject(visit: Visit) -> PageOutcome {
     .await
 }
 
-pub(super) async fn difference(visit: Visit) -> PageOutcome {
+pub(super) async fn difference(visit: PageContext) -> PageOutcome {
     render(visit, |visit, schemas| {
         let (schemas, subject, versions) = versions_of(visit, schemas)?;
         let new = version(schemas, subject, visit.number("to", "To")?)?;
@@ -113,7 +113,7 @@ pub(super) async fn difference(visit: Visit) -> PageOutcome {
         let old = version(schemas, subject, Some(visit.number("from", "From")?.unwrap_or(before)))?;
         let old_text = old.compared();
         let new_text = new.compared();
-        let changes = line_changes(&old_text, &new_text, visit.client().env().now() + DIFFERENCE_TIMEOUT);
+        let changes = line_changes(&old_text, &new_text, visit.client().env().now() + DIFF_TIMEOUT);
         let count = |wanted| changes.iter().filter(|(change, _)| *change == wanted).count() as u64;
         let added = count(LineChange::Added);
         let removed = count(LineChange::Removed);
@@ -145,7 +145,7 @@ pub(super) async fn difference(visit: Visit) -> PageOutcome {
     .await
 }
 
-fn difference_link(visit: &Visit, subject: &str, from: i32, to: i32) -> Link {
+fn diff_link(visit: &PageContext, subject: &str, from: i32, to: i32) -> Link {
     visit.link(&["schemas", "difference"]).with("name", subject).with("from", from).with("to", to)
 }
 
@@ -161,9 +161,9 @@ fn no_subjects(has_registry: bool) -> Markup {
     empty(if has_registry { "No subjects to show" } else { "No schemas yet" }, next)
 }
 
-fn references(visit: &Visit, shown: &ShownVersion) -> Markup {
+fn references(visit: &PageContext, shown: &SchemaVersionView) -> Markup {
     let names: Vec<_> = shown.references.iter().map(|to| printable(&to.name)).collect();
-    let rows = names.iter().zip(&shown.references).map(|(label, ShownReference { subject, version, .. })| {
+    let rows = names.iter().zip(&shown.references).map(|(label, SchemaReferenceView { subject, version, .. })| {
         let link = subject_link(visit, subject).with("version", version);
         (&**label, html! { a href=(link) { (name(subject)) ", version " (version) } })
     });
@@ -176,7 +176,7 @@ impl<'a> VersionRow<'a> {
     }
 
     /// Renders a cell from the row's version, or a dash if the caller may not read the subject.
-    fn cell(&self, shown: impl FnOnce(&ShownVersion) -> Markup) -> Markup {
+    fn cell(&self, shown: impl FnOnce(&SchemaVersionView) -> Markup) -> Markup {
         let may_read = || self.schemas.allows(&["subjects", self.subject, "versions", "latest"]);
         let read = || may_read().then(|| version(self.schemas, self.subject, self.version).ok()).flatten();
         self.found.get_or_init(read).as_ref().map_or_else(none, shown)

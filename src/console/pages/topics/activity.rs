@@ -3,12 +3,12 @@
 use futures_util::future::{join, join3};
 use maud::html;
 
-use super::shared::{named_topic, topic_page};
-use crate::kit::{PageOutcome, Visit};
+use super::shared::{requested_topic, topic_page};
+use crate::kit::{PageContext, PageOutcome};
 use crate::pages::{access, clients, groups, hot_keys, transactions};
 
-pub(super) async fn consumers(visit: Visit) -> PageOutcome {
-    let topic = named_topic(&visit).await?.name;
+pub(super) async fn consumers(visit: PageContext) -> PageOutcome {
+    let topic = requested_topic(&visit).await?.name;
     let (held, groups) = join(transactions::holding(&visit, &[&topic]), groups::of_topic(&visit, &topic)).await;
     topic_page(&visit, &topic, "consumers")
         .summary(html! { "Consumer groups that read this topic, and their lag." })
@@ -18,8 +18,8 @@ pub(super) async fn consumers(visit: Visit) -> PageOutcome {
 }
 
 /// The Activity tab. It does not refresh automatically, because sampling the keys reads records.
-pub(super) async fn show(visit: Visit) -> PageOutcome {
-    let topic = named_topic(&visit).await?.name;
+pub(super) async fn show(visit: PageContext) -> PageOutcome {
+    let topic = requested_topic(&visit).await?.name;
     let (held, clients, keys) = join3(
         transactions::holding(&visit, &[&topic]),
         clients::of_topic(&visit, &topic),
@@ -32,7 +32,7 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
         .show()
 }
 
-pub(super) async fn acls(visit: Visit) -> PageOutcome {
-    let topic = named_topic(&visit).await?.name;
+pub(super) async fn acls(visit: PageContext) -> PageOutcome {
+    let topic = requested_topic(&visit).await?.name;
     access::of_topic(&visit, &topic, topic_page(&visit, &topic, "acls")).await
 }

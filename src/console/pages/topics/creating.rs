@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use maud::html;
 
-use super::shared::{action_page, named_topic, partitions_of, until_seen};
+use super::shared::{action_page, partitions_of, requested_topic, wait_until_visible};
 use super::warnings::{confirm_button, preview_field, unconfirmed, warnings_banner};
 use crate::kit::forms::field;
 use crate::kit::parts::{Tone, banner};
-use crate::kit::{ConsolePage, MenuEntry, PageFailure, PageOutcome, PageResponse, Visit};
+use crate::kit::{ConsolePage, MenuEntry, PageContext, PageFailure, PageOutcome, PageResponse};
 use ottla_base::phrases::counted;
 use ottla_client::{NewPartitions, RetryPolicy, TopicDescription, TopicPlan};
 use ottla_tools::change_warnings::{ChangeWarning, PlannedChange};
@@ -31,11 +31,11 @@ const RETENTIONS_MS: [(&str, &str); 7] = [
     ("-1", "Unlimited"),
 ];
 
-pub(super) async fn new_topic(visit: Visit) -> PageOutcome {
+pub(super) async fn new_topic(visit: PageContext) -> PageOutcome {
     topic_form(&visit, &[]).show()
 }
 
-pub(super) async fn create_topic(visit: Visit) -> PageOutcome {
+pub(super) async fn create_topic(visit: PageContext) -> PageOutcome {
     let plan = match plan(&visit) {
         Ok(plan) => plan,
         Err(failure) => return topic_form(&visit, &[]).failed(&failure).show(),
@@ -50,16 +50,16 @@ pub(super) async fn create_topic(visit: Visit) -> PageOutcome {
         return topic_form(&visit, &warnings).show();
     }
     let topic = plan.name;
-    until_seen(&visit, || async { Ok(partitions_of(&visit, &topic).await? > 0) }).await;
+    wait_until_visible(&visit, || async { Ok(partitions_of(&visit, &topic).await? > 0) }).await;
     PageResponse::done(visit.topic_link(&topic), format!("Created topic {topic}"))
 }
 
-pub(super) async fn new_partitions(visit: Visit) -> PageOutcome {
-    partitions_form(&visit, &named_topic(&visit).await?, &[]).show()
+pub(super) async fn new_partitions(visit: PageContext) -> PageOutcome {
+    partitions_form(&visit, &requested_topic(&visit).await?, &[]).show()
 }
 
-pub(super) async fn add_partitions(visit: Visit) -> PageOutcome {
-    let topic = named_topic(&visit).await?;
+pub(super) async fn add_partitions(visit: PageContext) -> PageOutcome {
+    let topic = requested_topic(&visit).await?;
     let total: i32 = match visit.number("total", "Total partitions") {
         Ok(total) => total.unwrap_or_default(),
         Err(failure) => return partitions_form(&visit, &topic, &[]).failed(&failure).show(),
@@ -75,11 +75,11 @@ pub(super) async fn add_partitions(visit: Visit) -> PageOutcome {
         return partitions_form(&visit, &topic, &[]).failed(&error.into()).show();
     }
     let total = total.unsigned_abs() as usize;
-    until_seen(&visit, || async { Ok(partitions_of(&visit, &topic.name).await? >= total) }).await;
+    wait_until_visible(&visit, || async { Ok(partitions_of(&visit, &topic.name).await? >= total) }).await;
     PageResponse::done(visit.topic_link(&topic.name), format!("The topic now has {}", counted(total, "partition")))
 }
 
-fn topic_form(visit: &Visit, warnings: &[ChangeWarning]) -> ConsolePage {
+fn topic_form(visit: &PageContext, warnings: &[ChangeWarning]) -> ConsolePage {
     let name = field(visit, "name", "Name").hint("Letters, digits, dots, hyphens and underscores.");
     let partitions = field(visit, "partitions", "Partitions")
         .hint("A consumer group can have at most one active consumer per partition.");
@@ -105,7 +105,7 @@ fn topic_form(visit: &Visit, warnings: &[ChangeWarning]) -> ConsolePage {
     })
 }
 
-fn plan(visit: &Visit) -> Result<TopicPlan, PageFailure> {
+fn plan(visit: &PageContext) -> Result<TopicPlan, PageFailure> {
     let chosen = [("cleanup.policy", visit.text("policy")), ("retention.ms", visit.text("retention"))];
     let mut settings: BTreeMap<_, _> = chosen.into_iter().filter(|(_, value)| !value.is_empty()).collect();
     let lines = visit.exact("settings").unwrap_or_default().lines().zip(1..);
@@ -125,7 +125,7 @@ fn plan(visit: &Visit) -> Result<TopicPlan, PageFailure> {
     })
 }
 
-fn partitions_form(visit: &Visit, topic: &TopicDescription, warnings: &[ChangeWarning]) -> ConsolePage {
+fn partitions_form(visit: &PageContext, topic: &TopicDescription, warnings: &[ChangeWarning]) -> ConsolePage {
     let next = (topic.partitions.len() + 1).to_string();
     let effect = "Most keys will map to a different partition, but existing records stay where they are. As a result, \
         consumers may read a key's new records before its older ones.";

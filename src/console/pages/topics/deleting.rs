@@ -6,32 +6,32 @@ use std::collections::BTreeMap;
 
 use maud::{Markup, html};
 
-use super::shared::{action_page, missing_loads, named_topic, partitions_of, until_seen};
+use super::shared::{action_page, missing_loads, partitions_of, requested_topic, wait_until_visible};
 use super::warnings::warnings_banner;
 use crate::kit::forms::{field, hidden};
-use crate::kit::parts::{Tone, banner, card, name, silent_nodes, stat};
-use crate::kit::{ConsolePage, Listing, PageFailure, PageOutcome, PageResponse, Visit};
+use crate::kit::parts::{Tone, banner, card, name, stat, unresponsive_banner};
+use crate::kit::{ConsolePage, Listing, PageContext, PageFailure, PageOutcome, PageResponse};
 use crate::pages::groups;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_base::phrases::{byte_size, counted, grouped};
-use ottla_client::{EARLIEST, LATEST, PartitionName, RetryPolicy, TopicDescription, Visible};
+use ottla_client::{EARLIEST, IsolationLevel, LATEST, PartitionName, RetryPolicy, TopicDescription};
 use ottla_tools::change_warnings::{PlannedChange, change_warnings};
 
 /// What a deletion does to one partition: `start < new_start ≤ end`.
-struct PlannedCut {
+struct PlannedDeletion {
     partition: PartitionIndex,
     start: Offset,
     new_start: Offset,
     end: Offset,
 }
 
-pub(super) async fn preview_records(visit: Visit) -> PageOutcome {
-    records_page(&visit, &named_topic(&visit).await?).await.show()
+pub(super) async fn preview_records(visit: PageContext) -> PageOutcome {
+    records_page(&visit, &requested_topic(&visit).await?).await.show()
 }
 
-pub(super) async fn delete_records(visit: Visit) -> PageOutcome {
-    let topic = named_topic(&visit).await?;
+pub(super) async fn delete_records(visit: PageContext) -> PageOutcome {
+    let topic = requested_topic(&visit).await?;
     let start = |pair: &str| {
         let (partition, offset) = pair.split_once(':')?;
         let offset = offset.parse().ok().filter(|offset: &Offset| *offset >= 0)?;
@@ -57,12 +57,12 @@ pub(super) async fn delete_records(visit: Visit) -> PageOutcome {
     records_page(&visit, &topic).await.failed(&failure).show()
 }
 
-pub(super) async fn preview_topic(visit: Visit) -> PageOutcome {
-    topic_deletion_page(&visit, &named_topic(&visit).await?).await.show()
+pub(super) async fn preview_topic(visit: PageContext) -> PageOutcome {
+    topic_deletion_page(&visit, &requested_topic(&visit).await?).await.show()
 }
 
-pub(super) async fn delete_topic(visit: Visit) -> PageOutcome {
-    let topic = named_topic(&visit).await?;
+pub(super) async fn delete_topic(visit: PageContext) -> PageOutcome {
+    let topic = requested_topic(&visit).await?;
     let client = visit.client().with_retries(RetryPolicy::NEVER);
     let deleted = match visit.text("name") == topic.name {
         true => client.delete_topics(std::slice::from_ref(&topic.name)).await.map_err(PageFailure::from),
@@ -71,13 +71,13 @@ pub(super) async fn delete_topic(visit: Visit) -> PageOutcome {
     if let Err(failure) = deleted {
         return topic_deletion_page(&visit, &topic).await.failed(&failure).show();
     }
-    until_seen(&visit, || async { Ok(partitions_of(&visit, &topic.name).await? == 0) }).await;
+    wait_until_visible(&visit, || async { Ok(partitions_of(&visit, &topic.name).await? == 0) }).await;
     PageResponse::done(visit.link(&["topics"]), format!("Deleted topic {}", topic.name))
 }
 
 /// Shows either the input fields or the preview, never both, because the delete button would ignore anything typed
 /// after the preview.
-async fn records_page(visit: &Visit, topic: &TopicDescription) -> ConsolePage {
+async fn records_page(visit: &PageContext, topic: &TopicDescription) -> ConsolePage {
     let page = action_page(visit, &topic.name, "Delete records").summary(
         html! { "Records are deleted from the start of a partition. The remaining records keep their offsets." },
     );
@@ -96,16 +96,16 @@ async fn records_page(visit: &Visit, topic: &TopicDescription) -> ConsolePage {
     if !visit.flag("preview") {
         return page.body(form);
     }
-    match plan_cuts(visit, topic).await {
+    match plan_deletions(visit, topic).await {
         Ok(cuts) if cuts.is_empty() => {
             page.body(html! { (banner(Tone::Plain, "No records to delete in this range", html! {})) (form) })
         }
-        Ok(cuts) => page.body(cuts_preview(visit, &cuts)),
+        Ok(cuts) => page.body(deletions_preview(visit, &cuts)),
         Err(failure) => page.body(form).failed(&failure),
     }
 }
 
-async fn plan_cuts(visit: &Visit, topic: &TopicDescription) -> Result<Vec<PlannedCut>, PageFailure> {
+async fn plan_deletions(visit: &PageContext, topic: &TopicDescription) -> Result<Vec<PlannedDeletion>, PageFailure> {
     let chosen: Option<PartitionIndex> = visit.number("partition", "Partition")?;
     let before: Option<Offset> = visit.number("before", "Before offset")?;
     if let Some(missing) = chosen.filter(|index| topic.partition(*index).is_none()) {
@@ -114,19 +114,19 @@ async fn plan_cuts(visit: &Visit, topic: &TopicDescription) -> Result<Vec<Planne
     let indexes = topic.partitions.iter().map(|it| it.index).filter(|index| chosen.is_none_or(|it| it == *index));
     let names: Vec<_> = indexes.map(|index| PartitionName::new(&topic.name, index)).collect();
     let at = |time| names.iter().map(|name| (name.clone(), time)).collect();
-    let starts = visit.client().offsets_at(&at(EARLIEST), Visible::Everything).await;
+    let starts = visit.client().offsets_at(&at(EARLIEST), IsolationLevel::Everything).await;
     let starts = starts.into_values().collect::<Result<Vec<_>, _>>()?;
-    let ends = visit.client().offsets_at(&at(LATEST), Visible::Everything).await;
+    let ends = visit.client().offsets_at(&at(LATEST), IsolationLevel::Everything).await;
     let mut cuts = Vec::new();
     for (start, (name, end)) in starts.into_iter().zip(ends) {
         let end = end?;
-        cuts.push(PlannedCut { partition: name.partition, start, new_start: before.unwrap_or(end).min(end), end });
+        cuts.push(PlannedDeletion { partition: name.partition, start, new_start: before.unwrap_or(end).min(end), end });
     }
     cuts.retain(|cut| cut.start < cut.new_start);
     Ok(cuts)
 }
 
-fn cuts_preview(visit: &Visit, cuts: &[PlannedCut]) -> Markup {
+fn deletions_preview(visit: &PageContext, cuts: &[PlannedDeletion]) -> Markup {
     let offsets = counted(cuts.iter().map(|cut| i128::from(cut.new_start - cut.start)).sum::<i128>(), "offset");
     let sentence = format!("This deletes the records at {offsets} in {}", counted(cuts.len(), "partition"));
     let starts: Vec<_> = cuts.iter().map(|cut| format!("{}:{}", cut.partition, cut.new_start)).collect();
@@ -147,7 +147,7 @@ fn cuts_preview(visit: &Visit, cuts: &[PlannedCut]) -> Markup {
     }
 }
 
-async fn topic_deletion_page(visit: &Visit, topic: &TopicDescription) -> ConsolePage {
+async fn topic_deletion_page(visit: &PageContext, topic: &TopicDescription) -> ConsolePage {
     let loads = visit.client().partition_loads(&topic.name).await;
     let tier = visit.client().tier_overview(Some(&topic.name)).await.unwrap_or_default();
     let readers = readers(visit, &topic.name).await;
@@ -182,7 +182,7 @@ async fn topic_deletion_page(visit: &Visit, topic: &TopicDescription) -> Console
     action_page(visit, &topic.name, "Delete topic").body(body)
 }
 
-async fn readers(visit: &Visit, topic: &str) -> Markup {
+async fn readers(visit: &PageContext, topic: &str) -> Markup {
     const TITLE: &str = "Consumer groups";
     let (found, counts) = match groups::find(visit, Some(TITLE), Some(topic)).await {
         Ok(found) => found,
@@ -195,5 +195,5 @@ async fn readers(visit: &Visit, topic: &str) -> Markup {
         .number("Lag", |it| it.lag.offsets, grouped)
         .or_else(html! { p.muted.padded { "No consumer groups found for this topic. Only groups you can describe are \
         checked." } });
-    html! { (silent_nodes(&found.silent)) (table.render(visit)) }
+    html! { (unresponsive_banner(&found.silent)) (table.render(visit)) }
 }

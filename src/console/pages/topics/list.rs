@@ -8,7 +8,7 @@ use maud::{Markup, html};
 
 use super::shared::{byte_rate, health_badge, may, missing_loads};
 use crate::kit::parts::{Tone, badge, command, empty, name, none};
-use crate::kit::{ConsolePage, Listing, MenuEntry, PageOutcome, Visit};
+use crate::kit::{ConsolePage, Listing, MenuEntry, PageContext, PageOutcome};
 use crate::pages::tier_parts::badges;
 use ottla_admin::tier::{TierMode, TopicTierStatus};
 use ottla_base::phrases::{byte_size, counted, grouped};
@@ -40,7 +40,7 @@ impl TopicListRow<'_> {
     }
 }
 
-pub(super) async fn show(visit: Visit) -> PageOutcome {
+pub(super) async fn show(visit: PageContext) -> PageOutcome {
     let client = visit.client();
     let (topics, loads, tier) =
         join3(client.describe_topics(None, false), client.topic_loads(), client.tier_overview(None)).await;
@@ -85,7 +85,7 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
 }
 
 fn table<'a>(
-    visit: &'a Visit,
+    visit: &'a PageContext,
     rows: &'a [TopicListRow<'a>],
     settings: &'a BTreeMap<String, ListedSettings>,
 ) -> Listing<'a, TopicListRow<'a>> {
@@ -124,7 +124,7 @@ fn complete_load<'a>(loads: &'a TopicLoads, topic: &TopicDescription) -> Option<
 
 /// Loads the settings of the `topics` whose settings the caller may see. Requesting the others would be logged as a
 /// denied request.
-async fn listed_settings(visit: &Visit, mut topics: Vec<String>) -> BTreeMap<String, ListedSettings> {
+async fn listed_settings(visit: &PageContext, mut topics: Vec<String>) -> BTreeMap<String, ListedSettings> {
     topics.retain(|topic| may(visit, Operation::DescribeConfigs, topic));
     if topics.is_empty() {
         return BTreeMap::new();
@@ -152,7 +152,7 @@ fn summary(rows: &[TopicListRow<'_>]) -> String {
     }
 }
 
-fn nothing(visit: &Visit) -> Markup {
+fn nothing(visit: &PageContext) -> Markup {
     if visit.caller.may_see(Operation::Describe, ResourceType::Topic, "*") {
         let first_record = command("echo hello | ottla produce orders");
         return empty(

@@ -13,7 +13,7 @@ mod warnings;
 
 use super::PageRoutes;
 
-pub(super) use shared::{topic_page, until_seen};
+pub(super) use shared::{topic_page, wait_until_visible};
 
 pub(super) fn routes() -> PageRoutes {
     routes![
@@ -33,6 +33,6 @@ pub(super) fn routes() -> PageRoutes {
         POST "/topics/{topic}/delete-records" => deleting::delete_records,
         GET "/topics/{topic}/delete" => deleting::preview_topic,
         POST "/topics/{topic}/delete" => deleting::delete_topic,
-        GET "/brokers/{id}" => settings::of_broker,
+        GET "/brokers/{id}" => settings::broker_settings_page,
     ]
 }

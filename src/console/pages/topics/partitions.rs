@@ -6,9 +6,9 @@ use std::time::Duration;
 use futures_util::future::join;
 use maud::{Markup, html};
 
-use super::shared::{byte_rate, health_badge, may, missing_loads, named_topic, topic_page};
+use super::shared::{byte_rate, health_badge, may, missing_loads, requested_topic, topic_page};
 use crate::kit::parts::{Tone, badge, none, stat};
-use crate::kit::{Listing, PageOutcome, Visit};
+use crate::kit::{Listing, PageContext, PageOutcome};
 use crate::pages::tier_parts;
 use ottla_admin::tier::TopicTierStatus;
 use ottla_base::ids::{BrokerId, PartitionIndex};
@@ -20,8 +20,8 @@ use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 /// Reassignments come from the controller, and the page must not wait for a controller that is unavailable.
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub(super) async fn show(visit: Visit) -> PageOutcome {
-    let topic = named_topic(&visit).await?;
+pub(super) async fn show(visit: PageContext) -> PageOutcome {
+    let topic = requested_topic(&visit).await?;
     let client = visit.client();
     let (response, tier) = join(client.partition_loads(&topic.name), client.tier_overview(Some(&topic.name))).await;
     let tier = tier.unwrap_or_default();
@@ -54,7 +54,7 @@ fn summary(topic: &TopicDescription) -> String {
     format!("{}, {replicas} per partition, {state}.", counted(topic.partitions.len(), "partition"))
 }
 
-fn actions(visit: &Visit, topic: &TopicDescription) -> Markup {
+fn actions(visit: &PageContext, topic: &TopicDescription) -> Markup {
     let link = |page| visit.link(&["topics", &topic.name, page]);
     let offers = |operation| !topic.is_internal && may(visit, operation, &topic.name);
     html! {
@@ -85,7 +85,7 @@ fn figures(total: &TopicLoad, is_complete: bool, stored: Option<&TopicTierStatus
 }
 
 fn table(
-    visit: &Visit,
+    visit: &PageContext,
     topic: &TopicDescription,
     loads: Option<&PartitionLoads>,
     moves: &BTreeMap<PartitionIndex, String>,
@@ -94,7 +94,9 @@ fn table(
     let tiered = |partition: &PartitionDescription| tier.partitions.get(&partition.index);
     let load = |partition: &PartitionDescription| loads?.partitions.get(&partition.index);
     let health = |partition: &PartitionDescription| match moves.get(&partition.index) {
-        Some(change) if partition.leader.is_some() => html! { (badge(Tone::Plain, "Reassigning")) small { (change) } },
+        Some(change) if partition.leader.is_some() => {
+            html! { (badge(Tone::Plain, "Reassigning")) small { (change) } }
+        }
         _ => health_badge(partition.health()),
     };
     let is_linked = visit.caller.may_see(Operation::DescribeConfigs, ResourceType::Cluster, CLUSTER_NAME);
@@ -130,7 +132,7 @@ fn table(
 
 /// Describes the replicas that each reassignment adds and removes. An active reassignment has a replica that is not in
 /// sync yet.
-async fn reassignments(visit: &Visit, topic: &TopicDescription) -> BTreeMap<PartitionIndex, String> {
+async fn reassignments(visit: &PageContext, topic: &TopicDescription) -> BTreeMap<PartitionIndex, String> {
     let may_list = visit.caller.may_see(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME);
     if topic.health() == ReplicationHealth::Healthy || !may_list {
         return BTreeMap::new();

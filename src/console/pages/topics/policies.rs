@@ -5,7 +5,7 @@
 use maud::{Markup, html};
 
 use crate::kit::parts::{name, none};
-use crate::kit::{Listing, Visit};
+use crate::kit::{Listing, PageContext};
 use ottla_base::ids::BrokerId;
 use ottla_client::RetryPolicy;
 use ottla_config::topic_policies::TopicPolicy;
@@ -13,7 +13,7 @@ use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 use ottla_tools::policies::ClusterPolicies;
 
 /// The policies that apply to `topic`, or all policies.
-pub(super) async fn section(visit: &Visit, topic: Option<&str>) -> Markup {
+pub(super) async fn section(visit: &PageContext, topic: Option<&str>) -> Markup {
     // A request without this permission would be logged as denied.
     if !visit.caller.may_see(Operation::DescribeConfigs, ResourceType::Cluster, CLUSTER_NAME) {
         return html! {};
@@ -27,7 +27,7 @@ pub(super) async fn section(visit: &Visit, topic: Option<&str>) -> Markup {
     }
 }
 
-fn table(visit: &Visit, policies: Vec<&TopicPolicy>) -> Markup {
+fn table(visit: &PageContext, policies: Vec<&TopicPolicy>) -> Markup {
     if policies.is_empty() {
         return html! {};
     }

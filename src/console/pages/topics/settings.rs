@@ -4,28 +4,28 @@
 
 use maud::{Markup, html};
 
-use super::shared::{action_page, may, named_topic, topic_page, until_seen};
+use super::shared::{action_page, may, requested_topic, topic_page, wait_until_visible};
 use super::warnings::{preview_field, shortens_retention, unconfirmed, warnings_banner};
 use crate::kit::forms::{field, hidden};
 use crate::kit::parts::{Tone, badge, card, command, name, none, properties};
-use crate::kit::{ConsolePage, Listing, MenuEntry, PageFailure, PageOutcome, PageResponse, Visit};
+use crate::kit::{ConsolePage, Listing, MenuEntry, PageContext, PageFailure, PageOutcome, PageResponse};
 use ottla_base::ids::BrokerId;
 use ottla_base::phrases::counted;
 use ottla_client::{ConfigChange, ConfigDescription, ConfigResource, ConfigSource, ConfigValue, TopicDescription};
 use ottla_config::queues::DELAY_TARGET;
-use ottla_config::{Honoured, SettingRow, broker_row, topic_row};
+use ottla_config::{SettingRow, SettingSupport, broker_row, topic_row};
 use ottla_security::acl::Operation;
 use ottla_tools::change_warnings::{ChangeWarning, PlannedChange, inherited_value};
 use ottla_tools::quantities::setting_value;
 
-type RowOfSetting = fn(&str) -> Option<&'static SettingRow>;
+type SettingRowLookup = fn(&str) -> Option<&'static SettingRow>;
 
 /// The settings that are changed most often.
 const COMMON: [&str; 5] =
     ["cleanup.policy", "max.message.bytes", "min.insync.replicas", "retention.bytes", "retention.ms"];
 
-pub(super) async fn of_topic(visit: Visit) -> PageOutcome {
-    let topic = named_topic(&visit).await?.name;
+pub(super) async fn of_topic(visit: PageContext) -> PageOutcome {
+    let topic = requested_topic(&visit).await?.name;
     let configs = described(&visit, &ConfigResource::Topic(topic.clone())).await?;
     let policies = Box::pin(super::policies::section(&visit, Some(&topic))).await;
     let mut table = listing(&configs, topic_row);
@@ -50,7 +50,7 @@ pub(super) async fn of_topic(visit: Visit) -> PageOutcome {
     topic_page(&visit, &topic, "settings").summary(html! { (summary) }).body(body).show()
 }
 
-pub(super) async fn of_broker(visit: Visit) -> PageOutcome {
+pub(super) async fn broker_settings_page(visit: PageContext) -> PageOutcome {
     let id = &visit.parameters[0];
     let brokers = visit.client().describe_cluster().await?.brokers;
     let broker = brokers.iter().find(|broker| id.parse().map(BrokerId) == Ok(broker.id));
@@ -68,13 +68,13 @@ pub(super) async fn of_broker(visit: Visit) -> PageOutcome {
         .show()
 }
 
-pub(super) async fn one(visit: Visit) -> PageOutcome {
-    let (topic, config) = named_setting(&visit).await?;
+pub(super) async fn one(visit: PageContext) -> PageOutcome {
+    let (topic, config) = requested_setting(&visit).await?;
     form(&visit, &topic.name, &config).show()
 }
 
-pub(super) async fn change(visit: Visit) -> PageOutcome {
-    let (topic, config) = named_setting(&visit).await?;
+pub(super) async fn change(visit: PageContext) -> PageOutcome {
+    let (topic, config) = requested_setting(&visit).await?;
     let of = ConfigResource::Topic(topic.name.clone());
     let key = &config.effective.name;
     let client = visit.client();
@@ -95,9 +95,9 @@ pub(super) async fn change(visit: Visit) -> PageOutcome {
         };
         return preview(&visit, &topic.name, &config, &new, &warnings).show();
     }
-    until_seen(&visit, || async {
+    wait_until_visible(&visit, || async {
         let configs = client.describe_configs(&of).await?.unwrap_or_default();
-        Ok(configs.iter().filter(|now| now.effective.name == *key).all(|now| own_value(now) == value.as_deref()))
+        Ok(configs.iter().filter(|now| now.effective.name == *key).all(|now| override_value(now) == value.as_deref()))
     })
     .await;
     let notice = if value.is_some() { format!("Updated {key}") } else { format!("Reset {key}") };
@@ -106,27 +106,27 @@ pub(super) async fn change(visit: Visit) -> PageOutcome {
 
 /// The settings of a resource, sorted by source. Within a source, common settings come first and those without effect
 /// come last.
-async fn described(visit: &Visit, of: &ConfigResource) -> Result<Vec<ConfigDescription>, PageFailure> {
+async fn described(visit: &PageContext, of: &ConfigResource) -> Result<Vec<ConfigDescription>, PageFailure> {
     let configs = visit.client().describe_configs(of).await?;
     let mut configs = configs.ok_or_else(|| PageFailure::not_found(format!("Could not find {of}")))?;
     configs.sort_by_cached_key(|ConfigDescription { effective: ConfigValue { name, source, .. }, .. }| {
         let row = topic_row(name).or_else(|| broker_row(name));
-        let is_ignored = row.is_some_and(|row| matches!(row.honoured, Honoured::Ignored(_)));
+        let is_ignored = row.is_some_and(|row| matches!(row.honoured, SettingSupport::Ignored(_)));
         (*source as u8, !COMMON.contains(&name.as_str()), is_ignored)
     });
     Ok(configs)
 }
 
 /// The topic and the setting that the path names.
-async fn named_setting(visit: &Visit) -> Result<(TopicDescription, ConfigDescription), PageFailure> {
-    let topic = named_topic(visit).await?;
+async fn requested_setting(visit: &PageContext) -> Result<(TopicDescription, ConfigDescription), PageFailure> {
+    let topic = requested_topic(visit).await?;
     let key = &visit.parameters[1];
     let configs = described(visit, &ConfigResource::Topic(topic.name.clone())).await?;
     let config = configs.into_iter().find(|config| config.effective.name == *key);
     Ok((topic, config.ok_or_else(|| PageFailure::not_found(format!("Unknown topic setting {key}")))?))
 }
 
-fn listing(configs: &[ConfigDescription], row_of: RowOfSetting) -> Listing<'_, ConfigDescription> {
+fn listing(configs: &[ConfigDescription], row_of: SettingRowLookup) -> Listing<'_, ConfigDescription> {
     Listing::new("Settings", configs)
         .searched(|config| format!("{} {}", config.effective.name, config.effective.source.word()))
         .column("Setting", move |config| {
@@ -144,7 +144,7 @@ fn listing(configs: &[ConfigDescription], row_of: RowOfSetting) -> Listing<'_, C
         .sorted(|a, b| (a.effective.source as u8).cmp(&(b.effective.source as u8)))
 }
 
-fn form(visit: &Visit, topic: &str, config: &ConfigDescription) -> ConsolePage {
+fn form(visit: &PageContext, topic: &str, config: &ConfigDescription) -> ConsolePage {
     let key = &config.effective.name;
     let row = topic_row(&config.effective.name);
     let current = config.effective.value.as_deref().unwrap_or_default();
@@ -168,7 +168,7 @@ fn form(visit: &Visit, topic: &str, config: &ConfigDescription) -> ConsolePage {
             (field(visit, "value", "Value").initial(current).hint(&hint).text())
             div.row {
                 button.primary { "Save" }
-                @if own_value(config).is_some() { button name="reset" value="true" { "Remove override" } }
+                @if override_value(config).is_some() { button name="reset" value="true" { "Remove override" } }
                 a.button href=(visit.link(&["topics", topic, "settings"])) { "Cancel" }
             }
         } } }
@@ -182,7 +182,7 @@ fn form(visit: &Visit, topic: &str, config: &ConfigDescription) -> ConsolePage {
 
 /// Asks the user to confirm a change to the value `new`.
 fn preview(
-    visit: &Visit,
+    visit: &PageContext,
     topic: &str,
     config: &ConfigDescription,
     new: &str,
@@ -216,7 +216,7 @@ fn preview(
 }
 
 /// The topic's own override, exactly as it was written.
-fn own_value(config: &ConfigDescription) -> Option<&str> {
+fn override_value(config: &ConfigDescription) -> Option<&str> {
     config.synonyms.iter().find(|it| it.source == ConfigSource::Topic)?.value.as_deref()
 }
 
@@ -239,8 +239,8 @@ fn source(source: ConfigSource) -> Markup {
 /// How the setting differs from Kafka's; empty if it does not.
 fn caveat(row: &SettingRow) -> String {
     match row.honoured {
-        Honoured::Yes => String::new(),
-        Honoured::Partly(what) => format!("In Ottla: {what}."),
-        Honoured::Ignored(why) => format!("Has no effect in Ottla: {why}."),
+        SettingSupport::Yes => String::new(),
+        SettingSupport::Partly(what) => format!("In Ottla: {what}."),
+        SettingSupport::Ignored(why) => format!("Has no effect in Ottla: {why}."),
     }
 }

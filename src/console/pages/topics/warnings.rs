@@ -4,7 +4,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use maud::{Markup, html};
 
-use crate::kit::Visit;
+use crate::kit::PageContext;
 use crate::kit::forms::hidden;
 use crate::kit::parts::{Tone, banner, name};
 use ottla_base::phrases::counted;
@@ -17,7 +17,7 @@ const SHOWN_MAX: usize = 20;
 /// A form sends the field of [`preview_field`] to request them. A request without it is a confirmation, so scripts
 /// that post forms are not affected. [`confirm_button`] confirms only the warnings that the page showed, because the
 /// form can still be edited.
-pub(super) async fn unconfirmed(visit: &Visit, change: PlannedChange) -> Vec<ChangeWarning> {
+pub(super) async fn unconfirmed(visit: &PageContext, change: PlannedChange) -> Vec<ChangeWarning> {
     if !visit.flag("preview") {
         return Vec::new();
     }

@@ -70,14 +70,14 @@ pub fn uniform(members: &[AssignorMember], topics: &TopicSizes) -> Vec<Partition
     match members.split_first() {
         None => Vec::new(),
         Some((first, others)) if others.iter().all(|member| member.topics == first.topics) => {
-            uniform_alike(members, topics)
+            uniform_homogeneous(members, topics)
         }
         Some(_) => Balance::new(members, topics).targets,
     }
 }
 
 /// Uniform assignment for the case in which all members subscribe to the same topics.
-fn uniform_alike(members: &[AssignorMember], topics: &TopicSizes) -> Vec<PartitionSet> {
+fn uniform_homogeneous(members: &[AssignorMember], topics: &TopicSizes) -> Vec<PartitionSet> {
     let mut free: PartitionSet =
         topics.iter().flat_map(|(topic, size)| (0..*size).map(|partition| at(*topic, partition))).collect();
     let each = free.len() / members.len();
@@ -135,7 +135,7 @@ impl Balance {
             let count = subscribers[topic].len();
             (Reverse(usize::try_from(**size).unwrap_or(0) / count), count, **topic)
         });
-        balance.place_free(&order, &subscribers);
+        balance.assign_unassigned(&order, &subscribers);
         for _ in 0..BALANCE_ROUNDS {
             let moved = order.iter().filter(|(topic, _)| balance.level(**topic, &subscribers[topic])).count();
             if moved == 0 {
@@ -146,7 +146,11 @@ impl Balance {
     }
 
     /// Assigns each unassigned partition to the subscriber with the fewest partitions.
-    fn place_free(&mut self, order: &[(&TopicId, &PartitionIndex)], subscribers: &BTreeMap<TopicId, Vec<usize>>) {
+    fn assign_unassigned(
+        &mut self,
+        order: &[(&TopicId, &PartitionIndex)],
+        subscribers: &BTreeMap<TopicId, Vec<usize>>,
+    ) {
         let kept: PartitionSet = self.targets.iter().flatten().copied().collect();
         for (topic, size) in order {
             let load = |index: &usize| Reverse((self.targets[*index].len(), *index));

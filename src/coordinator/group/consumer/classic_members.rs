@@ -14,7 +14,7 @@ use crate::group::causes::RebalanceCause;
 use crate::group::embedded::{self, CONSUMER_PROTOCOL, ConsumerSubscription};
 use crate::group::limits::after;
 use crate::group::requests::{
-    GroupHeartbeat, GroupTimer, InstanceId, JoinGroup, JoinRefused, Joined, LeaveGroup, Leaving, Left, MemberId,
+    GroupHeartbeat, GroupTimer, InstanceId, JoinGroup, JoinRejected, Joined, LeaveGroup, Leaving, Left, MemberId,
     Protocol, SyncGroup, Synced,
 };
 use crate::message::{NullableStruct, RecordValue};
@@ -23,13 +23,13 @@ use ottla_base::error::{ApiError, ErrorCode};
 
 impl ConsumerUpdate<'_> {
     /// Handles a JoinGroup request. The response is immediate.
-    pub(in crate::group) fn join(&mut self, request: &JoinGroup) -> Result<Joined, JoinRefused> {
+    pub(in crate::group) fn join(&mut self, request: &JoinGroup) -> Result<Joined, JoinRejected> {
         // Unlike a classic group, a consumer group does not echo the id of a member that it rejects.
-        let refuse = |code| JoinRefused { code, member_id: "".into() };
+        let refuse = |code| JoinRejected { code, member_id: "".into() };
         let is_new = request.member_id.is_empty();
         self.check_join(request).map_err(refuse)?;
         if is_new && request.instance_id.is_none() && request.takes_member_id_first {
-            return Err(JoinRefused { code: ErrorCode::MemberIdRequired, member_id: request.new_member_id.clone() });
+            return Err(JoinRejected { code: ErrorCode::MemberIdRequired, member_id: request.new_member_id.clone() });
         }
         let member_id = if is_new { &request.new_member_id } else { &request.member_id };
         self.join_as(request, member_id).map_err(|refused| refuse(refused.code))
@@ -62,13 +62,13 @@ impl ConsumerUpdate<'_> {
         let owned = embedded::with_ids(self.context.image, &subscription.owned);
         let metadata = member_metadata(request, subscription, self.group.members.get(member_id));
         let is_new = !self.group.members.contains_key(member_id);
-        let has_new_subscription = self.describe_member(member_id, metadata);
+        let has_new_subscription = self.update_member(member_id, metadata);
         if is_new || has_new_subscription {
             let cause = if is_new { RebalanceCause::Joined } else { RebalanceCause::SubscriptionChanged };
             self.note(cause, member_id, None);
         }
-        self.notes.sign_of_life = Some(request.sign_of_life(member_id));
-        self.forget_unused_regexes();
+        self.notes.liveness_evidence = Some(request.liveness_evidence(member_id));
+        self.remove_unused_regexes();
         self.raise_epoch(has_new_subscription);
         self.assign();
         self.reconcile(member_id, Some(&owned), has_new_subscription);
@@ -178,7 +178,7 @@ impl ConsumerUpdate<'_> {
                     let member = member.filter(|member| member.classic().is_some());
                     let is_own = member.is_some_and(|member| member.metadata.client_id == request.client_id);
                     let reason = leaving.reason.as_ref();
-                    self.note(RebalanceCause::of_leave(leaving.reason.as_deref(), is_own), &member_id, reason);
+                    self.note(RebalanceCause::from_leave(leaving.reason.as_deref(), is_own), &member_id, reason);
                     gone.push(member_id);
                     ErrorCode::None
                 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::classic_members::{classic_metadata, common_protocol};
-use super::member::{MemberProgress, MemberState};
+use super::member::{CurrentAssignment, MemberState};
 use super::record::{
     ClassicMemberMetadata, ClassicProtocolValue, ConsumerGroupValue, ConsumerMemberValue, TargetEpochValue, TargetValue,
 };
@@ -89,7 +89,10 @@ impl<'a> ConsumerUpdate<'a> {
             let assigned: AssignedPartitions = owned.iter().map(|partition| (*partition, epoch)).collect();
             let state = MemberState::Stable;
             let revoking = AssignedPartitions::new();
-            self.set_progress(member_id, &MemberProgress { epoch, previous_epoch: epoch, state, assigned, revoking });
+            self.set_assignment(
+                member_id,
+                &CurrentAssignment { epoch, previous_epoch: epoch, state, assigned, revoking },
+            );
             self.start_session(member_id);
         }
         self.end_classic_rebalance(classic);

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::assignors::assignor;
 use super::member::MemberState;
-use super::messages::{ConsumerGroupHeartbeat, MemberAlive};
+use super::messages::{ConsumerGroupHeartbeat, ConsumerHeartbeatReply};
 use super::record::ConsumerMemberValue;
 use super::{ConsumerMember, ConsumerUpdate};
 use crate::group::causes::RebalanceCause;
@@ -107,7 +107,10 @@ impl ConsumerGroupHeartbeat {
 
 impl ConsumerUpdate<'_> {
     /// Handles a heartbeat.
-    pub(in crate::group) fn heartbeat(&mut self, request: &ConsumerGroupHeartbeat) -> Result<MemberAlive, ApiError> {
+    pub(in crate::group) fn heartbeat(
+        &mut self,
+        request: &ConsumerGroupHeartbeat,
+    ) -> Result<ConsumerHeartbeatReply, ApiError> {
         if request.epoch < 0 {
             return self.leave(request);
         }
@@ -126,7 +129,7 @@ impl ConsumerUpdate<'_> {
         let before = self.group.members.get(member_id).cloned();
         let assignor = self.group.preferred_assignor();
         let had_topics = self.group.has_topics(member_id);
-        let has_new_subscription = self.describe_member(member_id, request.member_metadata(before.as_ref()));
+        let has_new_subscription = self.update_member(member_id, request.member_metadata(before.as_ref()));
         self.resolve_regexes(&request.access)?;
         // A regular expression that matches no topic does not require a new assignment.
         let has_other_topics = has_new_subscription && (had_topics || self.group.has_topics(member_id));
@@ -141,7 +144,7 @@ impl ConsumerUpdate<'_> {
         self.start_session(member_id);
         let progress = &self.group.member(member_id)?.progress;
         let is_told = request.joins() || request.is_full() || has_moved;
-        Ok(MemberAlive {
+        Ok(ConsumerHeartbeatReply {
             member_id: member_id.clone(),
             epoch: progress.epoch,
             heartbeat_interval_ms: self.settings.consumer_heartbeat_interval_ms,
@@ -165,7 +168,7 @@ impl ConsumerUpdate<'_> {
     }
 
     /// Handles a heartbeat with which a member leaves the group.
-    fn leave(&mut self, request: &ConsumerGroupHeartbeat) -> Result<MemberAlive, ApiError> {
+    fn leave(&mut self, request: &ConsumerGroupHeartbeat) -> Result<ConsumerHeartbeatReply, ApiError> {
         let member_id = request.member_id.clone();
         self.check_instance(&member_id, request.instance_id.as_ref())?;
         let member = self.known_member(&member_id)?.clone();
@@ -175,8 +178,8 @@ impl ConsumerUpdate<'_> {
         } else {
             self.note(RebalanceCause::StaticLeft, &member_id, None);
             // The member's session keeps running, and its partitions stay reserved for it.
-            self.set_progress(&member_id, &member.progress.left_for_a_while());
+            self.set_assignment(&member_id, &member.progress.left_temporarily());
         }
-        Ok(MemberAlive { member_id, epoch: request.epoch, heartbeat_interval_ms: 0, assignment: None })
+        Ok(ConsumerHeartbeatReply { member_id, epoch: request.epoch, heartbeat_interval_ms: 0, assignment: None })
     }
 }

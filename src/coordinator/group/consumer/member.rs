@@ -49,7 +49,7 @@ impl MemberState {
 
 /// A member's current assignment, epoch and reconciliation state.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct MemberProgress {
+pub struct CurrentAssignment {
     pub epoch: i32,
     /// The previous epoch, kept because the member may not have received the new one.
     pub previous_epoch: i32,
@@ -59,16 +59,16 @@ pub struct MemberProgress {
     pub revoking: AssignedPartitions,
 }
 
-impl MemberProgress {
+impl CurrentAssignment {
     /// A member that has just joined.
-    pub fn joining() -> MemberProgress {
+    pub fn joining() -> CurrentAssignment {
         let assigned = AssignedPartitions::new();
         let revoking = AssignedPartitions::new();
-        MemberProgress { epoch: 0, previous_epoch: -1, state: MemberState::Stable, assigned, revoking }
+        CurrentAssignment { epoch: 0, previous_epoch: -1, state: MemberState::Stable, assigned, revoking }
     }
 
-    pub fn from_value(value: &AssignmentValue) -> MemberProgress {
-        MemberProgress {
+    pub fn from_value(value: &AssignmentValue) -> CurrentAssignment {
+        CurrentAssignment {
             epoch: value.epoch,
             previous_epoch: value.previous_epoch,
             state: MemberState::from_code(value.state),
@@ -98,14 +98,14 @@ impl MemberProgress {
     }
 
     /// The progress of a static member that takes the place of this one.
-    pub fn inherited(&self) -> MemberProgress {
-        MemberProgress { epoch: 0, previous_epoch: 0, ..self.clone() }
+    pub fn inherited(&self) -> CurrentAssignment {
+        CurrentAssignment { epoch: 0, previous_epoch: 0, ..self.clone() }
     }
 
     /// Returns the state of a static member that has left temporarily. It keeps its partitions, whatever it is told
     /// about them later.
-    pub fn left_for_a_while(&self) -> MemberProgress {
-        MemberProgress {
+    pub fn left_temporarily(&self) -> CurrentAssignment {
+        CurrentAssignment {
             epoch: LEAVING_STATIC,
             previous_epoch: self.epoch,
             state: MemberState::Stable,
@@ -116,7 +116,7 @@ impl MemberProgress {
 }
 
 /// A member of a consumer group.
-pub(super) type ConsumerMember = ModernMember<ConsumerMemberValue, MemberProgress>;
+pub(super) type ConsumerMember = ModernMember<ConsumerMemberValue, CurrentAssignment>;
 
 impl ConsumerMember {
     /// The metadata that the member sent when it joined, if it uses the classic protocol.
@@ -126,7 +126,7 @@ impl ConsumerMember {
 }
 
 /// The inputs that determine a member's next reconciliation step.
-pub struct NextStep<'a> {
+pub struct ReconciliationStep<'a> {
     /// The epoch of the target assignment.
     pub epoch: i32,
     /// The target assignment, excluding topics that the member no longer subscribes to.
@@ -139,7 +139,7 @@ pub struct NextStep<'a> {
     pub is_subscribed: Option<&'a dyn Fn(&TopicIdPartition) -> bool>,
 }
 
-impl NextStep<'_> {
+impl ReconciliationStep<'_> {
     /// True if the member may still own one of these partitions.
     fn may_own(&self, partitions: &AssignedPartitions) -> bool {
         let owned = |owned: &PartitionSet| partitions.keys().any(|partition| owned.contains(partition));
@@ -147,19 +147,19 @@ impl NextStep<'_> {
     }
 
     /// Returns the member's state after this step, or `None` if nothing changes.
-    pub fn of(&self, now: &MemberProgress) -> Option<MemberProgress> {
+    pub fn of(&self, now: &CurrentAssignment) -> Option<CurrentAssignment> {
         let waits = match now.state {
             MemberState::Stable => now.epoch == self.epoch,
             MemberState::Unrevoked => self.may_own(&now.revoking),
             MemberState::Unreleased | MemberState::Unknown => false,
         };
         let next = if waits { self.without_unsubscribed(now)? } else { self.towards_target(now) };
-        (next != *now).then_some(MemberProgress { previous_epoch: now.epoch, ..next })
+        (next != *now).then_some(CurrentAssignment { previous_epoch: now.epoch, ..next })
     }
 
     /// Revokes the partitions of topics that the member no longer subscribes to, without waiting for a new target
     /// assignment.
-    fn without_unsubscribed(&self, now: &MemberProgress) -> Option<MemberProgress> {
+    fn without_unsubscribed(&self, now: &CurrentAssignment) -> Option<CurrentAssignment> {
         let is_subscribed = self.is_subscribed?;
         let (assigned, dropped): (AssignedPartitions, AssignedPartitions) =
             now.assigned.iter().partition(|(partition, _)| is_subscribed(partition));
@@ -169,16 +169,16 @@ impl NextStep<'_> {
         let revoking: AssignedPartitions =
             now.revoking.iter().map(|(at, epoch)| (*at, *epoch)).chain(dropped).collect();
         Some(match self.may_own(&revoking) {
-            true => MemberProgress { state: MemberState::Unrevoked, assigned, revoking, ..now.clone() },
-            false => MemberProgress { assigned, revoking: AssignedPartitions::new(), ..now.clone() },
+            true => CurrentAssignment { state: MemberState::Unrevoked, assigned, revoking, ..now.clone() },
+            false => CurrentAssignment { assigned, revoking: AssignedPartitions::new(), ..now.clone() },
         })
     }
 
-    fn towards_target(&self, now: &MemberProgress) -> MemberProgress {
+    fn towards_target(&self, now: &CurrentAssignment) -> CurrentAssignment {
         let (mut assigned, revoking): (AssignedPartitions, AssignedPartitions) =
             now.assigned.iter().partition(|(partition, _)| self.target.contains(partition));
         if self.may_own(&revoking) {
-            return MemberProgress { state: MemberState::Unrevoked, assigned, revoking, ..now.clone() };
+            return CurrentAssignment { state: MemberState::Unrevoked, assigned, revoking, ..now.clone() };
         }
         let wanted = self.target.iter().filter(|partition| !now.assigned.contains_key(partition));
         let is_taken = |at: &TopicIdPartition| (self.is_taken)(at) && !sabotage::on(sabotage::PartitionTaken);
@@ -186,7 +186,7 @@ impl NextStep<'_> {
         assigned.extend(free.into_iter().map(|partition| (partition, self.epoch)));
         let state = if taken.is_empty() { MemberState::Stable } else { MemberState::Unreleased };
         let revoking = AssignedPartitions::new();
-        MemberProgress { epoch: self.epoch, previous_epoch: now.previous_epoch, state, assigned, revoking }
+        CurrentAssignment { epoch: self.epoch, previous_epoch: now.previous_epoch, state, assigned, revoking }
     }
 }
 
@@ -207,18 +207,30 @@ mod tests {
         partitions.iter().map(|partition| (at(1, *partition), epoch)).collect()
     }
 
-    fn member(epoch: i32, state: MemberState, has: &[i32], revoking: &[i32]) -> MemberProgress {
+    fn member(epoch: i32, state: MemberState, has: &[i32], revoking: &[i32]) -> CurrentAssignment {
         let revoking = assigned(revoking, 1);
         let assigned = assigned(has, 1);
-        MemberProgress { epoch, previous_epoch: epoch - 1, state, assigned, revoking }
+        CurrentAssignment { epoch, previous_epoch: epoch - 1, state, assigned, revoking }
     }
 
-    fn step(now: &MemberProgress, target: &[i32], owned: Option<&[i32]>, taken: &[i32]) -> Option<MemberProgress> {
+    fn step(
+        now: &CurrentAssignment,
+        target: &[i32],
+        owned: Option<&[i32]>,
+        taken: &[i32],
+    ) -> Option<CurrentAssignment> {
         let target = set(target);
         let owned = owned.map(set);
         let taken = set(taken);
         let is_taken = |partition: &TopicIdPartition| taken.contains(partition);
-        NextStep { epoch: 5, target: &target, owned: owned.as_ref(), is_taken: &is_taken, is_subscribed: None }.of(now)
+        ReconciliationStep {
+            epoch: 5,
+            target: &target,
+            owned: owned.as_ref(),
+            is_taken: &is_taken,
+            is_subscribed: None,
+        }
+        .of(now)
     }
 
     #[test]
@@ -256,7 +268,9 @@ mod tests {
         let is_subscribed = |_: &TopicIdPartition| false;
         let step = |owned| {
             let is_subscribed = Some(&is_subscribed as &dyn Fn(&TopicIdPartition) -> bool);
-            NextStep { epoch: 5, target: &target, owned, is_taken: &is_taken, is_subscribed }.of(&stable).unwrap()
+            ReconciliationStep { epoch: 5, target: &target, owned, is_taken: &is_taken, is_subscribed }
+                .of(&stable)
+                .unwrap()
         };
         assert_eq!((step(None).state, step(None).revoking.len()), (MemberState::Unrevoked, 1));
         assert_eq!((step(Some(&none)).state, step(Some(&none)).assigned.len()), (MemberState::Stable, 0));

@@ -33,7 +33,7 @@ pub struct ConsumerGroupHeartbeat {
 
 /// The response to a member's heartbeat.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct MemberAlive {
+pub struct ConsumerHeartbeatReply {
     pub member_id: MemberId,
     pub epoch: i32,
     /// 0 for a member that is leaving.
@@ -43,11 +43,11 @@ pub struct MemberAlive {
 }
 
 /// True for the topics that a client may see.
-type MaySee = dyn Fn(&str) -> bool + Send + Sync;
+type TopicVisibility = dyn Fn(&str) -> bool + Send + Sync;
 
 /// The topics that a client may see. Without an authorizer, it may see all topics.
 #[derive(Clone, Default)]
-pub struct TopicAccess(pub Option<Arc<MaySee>>);
+pub struct TopicAccess(pub Option<Arc<TopicVisibility>>);
 
 impl fmt::Debug for TopicAccess {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -8,8 +8,8 @@
 //! ```
 //!
 //! Invariants: a partition is held by at most one member, whether it is assigned or pending revocation, and `owners`
-//! records that member. All of this is hard (persisted) state, except for [`ConsumerSoft`]. State that is derived from
-//! records (`owners`, and the counts of subscriptions and assignor preferences) changes only together with those
+//! records that member. All of this is hard (persisted) state, except for [`ConsumerSoftState`]. State that is derived
+//! from records (`owners`, and the counts of subscriptions and assignor preferences) changes only together with those
 //! records.
 
 mod assignors;
@@ -30,11 +30,11 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 
-use self::member::{ConsumerMember, MemberProgress, MemberState};
+use self::member::{ConsumerMember, CurrentAssignment, MemberState};
 use self::record::{
     ConsumerGroupValue, ConsumerMemberValue, MemberKey, RegexKey, RegexValue, TargetEpochValue, TargetValue,
 };
-use super::causes::ReadPartitions;
+use super::causes::ConsumedPartitions;
 use super::modern::update::ModernUpdate;
 use super::modern::{GroupKind, ModernGroup};
 use super::partitions::{PartitionSet, partition_set, target_value};
@@ -53,7 +53,7 @@ pub(super) type ConsumerUpdate<'a> = ModernUpdate<'a, ConsumerKind>;
 
 /// In-memory state of the shard's leader, which the next leader rebuilds.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-pub(super) struct ConsumerSoft {
+pub(super) struct ConsumerSoftState {
     /// The metadata log offset at which the group's topics were last checked.
     checked_at: Offset,
     /// The metadata log offset at which the group's regular expressions were last resolved, and the time of that scan.
@@ -75,7 +75,7 @@ pub(super) struct ConsumerKind {
     regex_users: OrdMap<Arc<str>, usize>,
     /// How many members prefer each assignor.
     assignor_votes: OrdMap<Arc<str>, usize>,
-    soft: ConsumerSoft,
+    soft: ConsumerSoftState,
 }
 
 impl ConsumerGroup {
@@ -96,19 +96,19 @@ impl ConsumerGroup {
         metadata.assignor.iter().for_each(|name| count(&mut self.own.assignor_votes, name, is_new));
     }
 
-    fn replay_assignment(&mut self, member_id: &MemberId, progress: Option<MemberProgress>) {
+    fn replay_assignment(&mut self, member_id: &MemberId, progress: Option<CurrentAssignment>) {
         for partition in self.members.get(member_id).iter().flat_map(|before| before.progress.held()) {
             if self.own.owners.get(partition) == Some(member_id) {
                 self.own.owners.remove(partition);
             }
         }
-        for partition in progress.iter().flat_map(MemberProgress::held) {
+        for partition in progress.iter().flat_map(CurrentAssignment::held) {
             if let Some(other) = self.own.owners.insert(*partition, member_id.clone()) {
                 tracing::debug!(?partition, %member_id, %other, "the stored group state assigns a partition to two \
                     members");
             }
         }
-        self.put_progress(member_id, progress);
+        self.put_assignment(member_id, progress);
     }
 
     /// The topics that the members consume, by name or by a regular expression.
@@ -153,14 +153,14 @@ impl ConsumerGroup {
     #[cfg(test)]
     pub(super) fn hard(&self) -> ConsumerGroup {
         let mut hard = self.clone();
-        hard.own.soft = ConsumerSoft::default();
+        hard.own.soft = ConsumerSoftState::default();
         hard
     }
 }
 
 impl GroupKind for ConsumerKind {
     type Metadata = ConsumerMemberValue;
-    type Progress = MemberProgress;
+    type Progress = CurrentAssignment;
     type Target = PartitionSet;
 
     const TYPE: GroupType = GroupType::Consumer;
@@ -179,7 +179,7 @@ impl GroupKind for ConsumerKind {
                 group.put_target(&key.member_id, value.as_ref().map(|value| partition_set(&value.partitions)));
             }
             GroupRecord::ConsumerAssignment(key, value) => {
-                group.replay_assignment(&key.member_id, value.as_ref().map(MemberProgress::from_value));
+                group.replay_assignment(&key.member_id, value.as_ref().map(CurrentAssignment::from_value));
             }
             GroupRecord::ConsumerRegex(RegexKey { regex, .. }, value) => match value {
                 Some(value) => drop(group.own.regexes.insert(regex.clone(), Arc::new(value.clone()))),
@@ -191,7 +191,7 @@ impl GroupKind for ConsumerKind {
     }
 
     fn state(group: &ConsumerGroup) -> GroupState {
-        group.reconciliation_state(MemberProgress::has_reached)
+        group.reconciliation_state(CurrentAssignment::has_reached)
     }
 
     fn member_record(key: MemberKey, metadata: Option<ConsumerMemberValue>) -> GroupRecord {
@@ -199,7 +199,7 @@ impl GroupKind for ConsumerKind {
     }
 
     fn progress_record(key: MemberKey, progress: Option<&Self::Progress>) -> GroupRecord {
-        GroupRecord::ConsumerAssignment(key, progress.map(MemberProgress::to_value))
+        GroupRecord::ConsumerAssignment(key, progress.map(CurrentAssignment::to_value))
     }
 
     fn target_record(key: MemberKey, target: Option<&Self::Target>) -> GroupRecord {
@@ -228,7 +228,7 @@ impl GroupKind for ConsumerKind {
             assignor: None,
             classic: NullableStruct(None),
         };
-        ConsumerMember { metadata: Arc::new(metadata), progress: Arc::new(MemberProgress::joining()) }
+        ConsumerMember { metadata: Arc::new(metadata), progress: Arc::new(CurrentAssignment::joining()) }
     }
 
     fn client(metadata: &ConsumerMemberValue) -> (&Arc<str>, &Arc<str>) {
@@ -247,12 +247,12 @@ impl GroupKind for ConsumerKind {
         metadata.classic.0.is_none()
     }
 
-    fn read_partitions(_: &ConsumerGroup, member: &ConsumerMember, image: &ClusterImage) -> ReadPartitions {
+    fn read_partitions(_: &ConsumerGroup, member: &ConsumerMember, image: &ClusterImage) -> ConsumedPartitions {
         let named = |at: &TopicIdPartition| Some((image.topics.by_id(at.topic)?.name.clone(), at.partition));
         member.progress.held().filter_map(named).collect()
     }
 
-    fn epoch_of(progress: &MemberProgress) -> i32 {
+    fn epoch_of(progress: &CurrentAssignment) -> i32 {
         progress.epoch
     }
 

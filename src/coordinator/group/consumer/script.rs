@@ -8,7 +8,7 @@
 
 use std::fmt::Write as _;
 
-use super::messages::{ConsumerGroupDescription, ConsumerGroupHeartbeat, MemberAlive, TopicAccess};
+use super::messages::{ConsumerGroupDescription, ConsumerGroupHeartbeat, ConsumerHeartbeatReply, TopicAccess};
 use super::record::{AssignmentValue, TopicPartitionsValue};
 use crate::group::partitions::{PartitionSet, PartitionsByTopic, by_topic, partition_set};
 use crate::group::record::GroupRecord;
@@ -142,7 +142,7 @@ pub fn show_record(record: &GroupRecord) -> Option<String> {
 }
 
 /// Formats a heartbeat response.
-pub fn show_alive(alive: &MemberAlive) -> String {
+pub fn show_heartbeat(alive: &ConsumerHeartbeatReply) -> String {
     let assigned = alive.assignment.as_ref().map_or_else(String::new, show_partitions);
     format!("alive {} epoch={}{assigned}", alive.member_id, alive.epoch)
 }

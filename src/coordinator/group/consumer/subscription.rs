@@ -27,7 +27,7 @@ fn compiled(regex: &str) -> Result<NamePattern, ApiError> {
 
 impl ConsumerUpdate<'_> {
     /// Deletes the resolved topics of regular expressions that no member uses any more.
-    pub(super) fn forget_unused_regexes(&mut self) {
+    pub(super) fn remove_unused_regexes(&mut self) {
         let unused = self.group.own.regexes.keys().filter(|regex| !self.group.own.regex_users.contains_key(*regex));
         for regex in unused.cloned().collect::<Vec<_>>() {
             self.write(GroupRecord::ConsumerRegex(RegexKey { group: self.id.clone(), regex }, None));
@@ -70,7 +70,7 @@ impl ConsumerUpdate<'_> {
             self.has_changed = true;
         }
         records.into_iter().for_each(|record| self.write(record));
-        self.forget_unused_regexes();
+        self.remove_unused_regexes();
         Ok(())
     }
 }

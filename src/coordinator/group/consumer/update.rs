@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::assignors::{self, AssignorMember, ConsumerAssignor, TopicSizes, assignor};
-use super::member::NextStep;
+use super::member::ReconciliationStep;
 use super::record::{ConsumerGroupValue, ConsumerMemberValue};
 use super::{ConsumerGroup, ConsumerUpdate, GroupRecord};
 use crate::group::partitions::PartitionSet;
@@ -23,7 +23,7 @@ impl ConsumerUpdate<'_> {
     }
 
     /// Stores a member's metadata if it has changed. Returns true if the member's subscription has changed.
-    pub(super) fn describe_member(&mut self, member_id: &MemberId, metadata: ConsumerMemberValue) -> bool {
+    pub(super) fn update_member(&mut self, member_id: &MemberId, metadata: ConsumerMemberValue) -> bool {
         let before = self.group.members.get(member_id).map(|member| member.metadata.clone());
         if before.as_deref() == Some(&metadata) {
             return false;
@@ -108,7 +108,7 @@ impl ConsumerUpdate<'_> {
         let target: PartitionSet = target.iter().copied().filter(is_subscribed).collect();
         let owners = &self.group.own.owners;
         let is_taken = |partition: &TopicIdPartition| owners.get(partition).is_some_and(|owner| owner != member_id);
-        let step = NextStep {
+        let step = ReconciliationStep {
             epoch: self.group.assignment_epoch,
             target: &target,
             owned,
@@ -129,14 +129,14 @@ impl ConsumerUpdate<'_> {
         if self.downgrade_if_classic(true) {
             return;
         }
-        self.forget_unused_regexes();
+        self.remove_unused_regexes();
         self.raise_epoch(true);
         self.reset_interval_if_empty();
     }
 
     /// Handles the expiry of a session, revocation, rejoin or sync timeout.
     pub(in crate::group) fn expire(&mut self, timer: &GroupTimer) {
-        let expired = self.note_expiry(timer);
+        let expired = self.record_expiry(timer);
         self.fence_members(expired.as_slice());
     }
 }

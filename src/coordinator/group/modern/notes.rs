@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::update::ModernUpdate;
 use super::{GroupKind, LEAVING_STATIC};
-use crate::group::causes::{RebalanceCause, RebalanceNotes, RebalanceTrigger, SignOfLife};
+use crate::group::causes::{LivenessEvidence, RebalanceCause, RebalanceDetails, RebalanceTrigger};
 use crate::group::requests::{GroupTimer, GroupType, MemberId};
 
 impl<K: GroupKind> ModernUpdate<'_, K> {
@@ -42,13 +42,13 @@ impl<K: GroupKind> ModernUpdate<'_, K> {
             self.note(cause, member_id, None);
         }
         if joins {
-            let sign = |member| SignOfLife::Joins { member, connection: None, reason: None };
-            self.notes.sign_of_life = self.group.label(member_id).map(sign);
+            let sign = |member| LivenessEvidence::Joins { member, connection: None, reason: None };
+            self.notes.liveness_evidence = self.group.label(member_id).map(sign);
         }
     }
 
     /// Returns the member that has to be removed because this timer fired, and records the cause.
-    pub(in crate::group) fn note_expiry(&mut self, timer: &GroupTimer) -> Option<MemberId> {
+    pub(in crate::group) fn record_expiry(&mut self, timer: &GroupTimer) -> Option<MemberId> {
         let member_id = self.expired_member(timer)?;
         let has_left = K::epoch_of(&self.group.members.get(&member_id)?.progress) == LEAVING_STATIC;
         let cause = match timer {
@@ -64,9 +64,9 @@ impl<K: GroupKind> ModernUpdate<'_, K> {
 
     /// Takes the notes of the whole update. If the epoch increased and no member caused it, the cause is a change of
     /// topics or settings.
-    pub(in crate::group) fn take_notes(&mut self) -> RebalanceNotes {
+    pub(in crate::group) fn take_details(&mut self) -> RebalanceDetails {
         let mut notes = std::mem::take(&mut self.notes);
-        let (epoch, metadata_hash) = self.began_with;
+        let (epoch, metadata_hash) = self.initial_epoch_hash;
         notes.begins = self.group.epoch != epoch || self.downgraded.as_ref().is_some_and(|next| next.notes.begins);
         if notes.begins && notes.triggers.is_empty() && !self.group.members.is_empty() {
             let cause = match K::TYPE {

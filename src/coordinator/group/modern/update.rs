@@ -5,7 +5,7 @@
 //! messages match Kafka's, because clients log them.
 
 use super::{GroupKind, LEAVING_STATIC, MemberOf, ModernGroup};
-use crate::group::causes::{RebalanceCause, RebalanceNotes};
+use crate::group::causes::{RebalanceCause, RebalanceDetails};
 use crate::group::consumer::record::{MemberKey, TargetEpochValue};
 use crate::group::limits::{after, group_settings};
 use crate::group::record::GroupRecord;
@@ -33,9 +33,9 @@ pub(in crate::group) struct ModernUpdate<'a, K: GroupKind> {
     pub(in crate::group) timers: Vec<TimerChange<GroupTimer>>,
     /// True if soft state, which the journal does not store, has changed.
     pub(in crate::group) has_changed: bool,
-    pub(in crate::group) notes: RebalanceNotes,
+    pub(in crate::group) notes: RebalanceDetails,
     /// The group epoch and the hash of the topics before the update.
-    pub(super) began_with: (i32, i64),
+    pub(super) initial_epoch_hash: (i32, i64),
 }
 
 impl<'a, K: GroupKind> ModernUpdate<'a, K> {
@@ -51,14 +51,14 @@ impl<'a, K: GroupKind> ModernUpdate<'a, K> {
             id,
             settings,
             was: None,
-            began_with: (group.epoch, group.metadata_hash),
+            initial_epoch_hash: (group.epoch, group.metadata_hash),
             group,
             downgraded: None,
             records: Vec::new(),
             responses: Vec::new(),
             timers: Vec::new(),
             has_changed: false,
-            notes: RebalanceNotes::default(),
+            notes: RebalanceDetails::default(),
         }
     }
 
@@ -158,12 +158,12 @@ impl<'a, K: GroupKind> ModernUpdate<'a, K> {
         self.remove_member(&owner);
         self.write(K::member_record(self.key(member_id), Some(metadata)));
         self.write(K::target_record(self.key(member_id), Some(&target)));
-        self.set_progress(member_id, &progress);
+        self.set_assignment(member_id, &progress);
         Ok(())
     }
 
     /// Stores a member's current assignment.
-    pub(in crate::group) fn set_progress(&mut self, member_id: &MemberId, progress: &K::Progress) {
+    pub(in crate::group) fn set_assignment(&mut self, member_id: &MemberId, progress: &K::Progress) {
         self.write(K::progress_record(self.key(member_id), Some(progress)));
     }
 
@@ -171,7 +171,7 @@ impl<'a, K: GroupKind> ModernUpdate<'a, K> {
     pub(in crate::group) fn advance(&mut self, member_id: &MemberId, progress: &K::Progress) {
         let timeout_ms = |group: &ModernGroup<K>| group.members.get(member_id).and_then(K::revocation_timeout_ms);
         let was_revoking = timeout_ms(&self.group).is_some();
-        self.set_progress(member_id, progress);
+        self.set_assignment(member_id, progress);
         let timer = GroupTimer::Revocation(self.id.clone(), member_id.clone());
         match timeout_ms(&self.group) {
             Some(timeout_ms) => self.timers.push(TimerChange::Set(timer, after(self.context.now, timeout_ms))),

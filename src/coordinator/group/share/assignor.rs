@@ -23,7 +23,7 @@ pub fn simple(members: &[ShareAssignorMember], partitions: &PartitionSet) -> Vec
     let mut targets = vec![PartitionSet::new(); members.len()];
     if others.iter().all(|member| member.topics == first.topics) {
         let wanted = partitions.iter().copied().filter(|at| first.topics.contains(&at.topic)).collect();
-        share_out(members, &everyone, &wanted, &mut targets);
+        distribute(members, &everyone, &wanted, &mut targets);
         return targets;
     }
     let mut by_topic: BTreeMap<TopicId, Vec<TopicIdPartition>> = BTreeMap::new();
@@ -31,13 +31,13 @@ pub fn simple(members: &[ShareAssignorMember], partitions: &PartitionSet) -> Vec
     for (topic, partitions) in by_topic {
         let subscribers: Vec<usize> =
             everyone.iter().copied().filter(|index| members[*index].topics.contains(&topic)).collect();
-        share_out(members, &subscribers, &partitions.into_iter().collect(), &mut targets);
+        distribute(members, &subscribers, &partitions.into_iter().collect(), &mut targets);
     }
     targets
 }
 
 /// Distributes `partitions` among the members at the indexes in `subscribers`.
-fn share_out(
+fn distribute(
     members: &[ShareAssignorMember],
     subscribers: &[usize],
     partitions: &PartitionSet,

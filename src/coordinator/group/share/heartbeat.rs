@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::assignor::{ShareAssignorMember, simple};
-use super::messages::{ShareGroupHeartbeat, ShareInitialization, ShareMemberAlive};
+use super::messages::{ShareGroupHeartbeat, ShareHeartbeatReply, ShareInitialization};
 use super::record::{ShareGroupValue, ShareMemberValue};
 use super::{GroupRecord, ShareMember, ShareProgress, ShareUpdate, SharedPartitions};
 use crate::group::causes::RebalanceCause;
@@ -65,7 +65,10 @@ impl ShareGroupHeartbeat {
 
 impl ShareUpdate<'_> {
     /// Handles a heartbeat.
-    pub(in crate::group) fn heartbeat(&mut self, request: &ShareGroupHeartbeat) -> Result<ShareMemberAlive, ApiError> {
+    pub(in crate::group) fn heartbeat(
+        &mut self,
+        request: &ShareGroupHeartbeat,
+    ) -> Result<ShareHeartbeatReply, ApiError> {
         let member_id = &request.member_id;
         let before = self.group.members.get(member_id).cloned();
         if request.epoch < 0 {
@@ -76,7 +79,7 @@ impl ShareUpdate<'_> {
             let epoch = request.epoch;
             let assignment = None;
             let initialization = None;
-            return Ok(ShareMemberAlive { member_id, epoch, heartbeat_interval_ms: 0, assignment, initialization });
+            return Ok(ShareHeartbeatReply { member_id, epoch, heartbeat_interval_ms: 0, assignment, initialization });
         }
         match request.epoch {
             0 => self.check_size(member_id, None, self.context.config.broker().group_share_max_size)?,
@@ -93,11 +96,11 @@ impl ShareUpdate<'_> {
         let initialization = self.initialize_missing();
         self.raise_epoch(has_new_topics);
         self.assign();
-        let has_moved = self.take_target(member_id, has_new_topics);
+        let has_moved = self.apply_target(member_id, has_new_topics);
         self.start_session(member_id);
         let member = self.known_member(member_id)?;
         let is_told = request.epoch == 0 || request.topics.is_some() || has_moved;
-        Ok(ShareMemberAlive {
+        Ok(ShareHeartbeatReply {
             member_id: member_id.clone(),
             epoch: member.progress.epoch,
             heartbeat_interval_ms: self.settings.share_heartbeat_interval_ms,
@@ -143,12 +146,12 @@ impl ShareUpdate<'_> {
         if missing.is_empty() {
             return None;
         }
-        self.begin_sharing(&missing, names);
+        self.begin_initialization(&missing, names);
         Some(ShareInitialization { group: self.id.clone(), state_epoch: self.group.epoch, partitions: missing })
     }
 
     /// Records that the share coordinator is being asked to initialize state for these partitions.
-    pub(super) fn begin_sharing(
+    pub(super) fn begin_initialization(
         &mut self,
         partitions: &BTreeMap<TopicIdPartition, Offset>,
         names: BTreeMap<TopicId, TopicName>,
@@ -235,7 +238,7 @@ impl ShareUpdate<'_> {
     /// Gives a member its whole target assignment at once, because nothing has to be revoked first. Partitions of
     /// deleted topics are removed even while a new target is still pending. Returns true if the member's partitions
     /// have changed.
-    fn take_target(&mut self, member_id: &MemberId, has_new_topics: bool) -> bool {
+    fn apply_target(&mut self, member_id: &MemberId, has_new_topics: bool) -> bool {
         let group = &self.group;
         let Some(member) = group.members.get(member_id).cloned() else { return false };
         if member.progress.epoch == group.epoch && !has_new_topics {
@@ -250,7 +253,7 @@ impl ShareUpdate<'_> {
         if has_moved || member.progress.epoch != group.assignment_epoch {
             let epoch = group.assignment_epoch;
             let previous_epoch = member.progress.epoch;
-            self.set_progress(member_id, &ShareProgress { epoch, previous_epoch, assigned });
+            self.set_assignment(member_id, &ShareProgress { epoch, previous_epoch, assigned });
         }
         has_moved
     }

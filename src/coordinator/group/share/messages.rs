@@ -23,7 +23,7 @@ pub struct ShareGroupHeartbeat {
 
 /// The response to a member's heartbeat.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ShareMemberAlive {
+pub struct ShareHeartbeatReply {
     pub member_id: MemberId,
     pub epoch: i32,
     /// 0 for a member that is leaving.

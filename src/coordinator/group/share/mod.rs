@@ -5,7 +5,7 @@
 //! the partitions for which it has been asked to keep state, and only those can be assigned.
 //!
 //! Invariants: a group without members exists until it is deleted. All of this is hard (persisted) state, except for
-//! [`ShareSoft`].
+//! [`ShareSoftState`].
 
 mod assignor;
 mod heartbeat;
@@ -40,7 +40,7 @@ pub(super) type ShareUpdate<'a> = ModernUpdate<'a, ShareKind>;
 
 /// In-memory state of the shard's leader, which the next leader rebuilds.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-struct ShareSoft {
+struct ShareSoftState {
     /// The metadata log offset at which the group's topics were last checked.
     checked_at: Offset,
     /// For each partition that is not initialized yet, the time of the request to the share coordinator, and the start
@@ -116,7 +116,7 @@ impl ShareProgress {
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(super) struct ShareKind {
     shared: Arc<SharedPartitions>,
-    soft: ShareSoft,
+    soft: ShareSoftState,
 }
 
 impl ShareGroup {
@@ -129,7 +129,7 @@ impl ShareGroup {
     #[cfg(test)]
     pub(super) fn hard(&self) -> ShareGroup {
         let mut hard = self.clone();
-        hard.own.soft = ShareSoft::default();
+        hard.own.soft = ShareSoftState::default();
         hard
     }
 }
@@ -154,7 +154,7 @@ impl GroupKind for ShareKind {
                 group.put_target(&key.member_id, value.as_ref().map(|value| partition_set(&value.partitions)));
             }
             GroupRecord::ShareAssignment(key, value) => {
-                group.put_progress(&key.member_id, value.as_ref().map(ShareProgress::from_value));
+                group.put_assignment(&key.member_id, value.as_ref().map(ShareProgress::from_value));
             }
             GroupRecord::SharedPartitions(_, value) => {
                 group.own.shared = Arc::new(value.as_ref().map_or_else(Default::default, SharedPartitions::from_value));

@@ -93,7 +93,7 @@ impl ShareUpdate<'_> {
         let names = request.offsets.keys().filter_map(|partition| name(partition.topic)).collect();
         // The epoch must be higher than that of the previous state, so that partition leaders drop their cached state.
         self.raise_epoch(true);
-        self.begin_sharing(&request.offsets, names);
+        self.begin_initialization(&request.offsets, names);
         let group = self.id.clone();
         let state_epoch = self.group.epoch;
         Ok(ShareInitialization { group, state_epoch, partitions: request.offsets.clone() })

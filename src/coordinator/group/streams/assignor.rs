@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::tasks::{TaskId, TaskSet, Tasks};
-use super::topology::FittedTopology;
+use super::topology::ConfiguredTopology;
 use ottla_base::ids::Offset;
 
 /// The assignor's input for one member.
@@ -29,13 +29,13 @@ struct Share {
 }
 
 impl Share {
-    fn of_one(&self) -> usize {
+    fn per_member(&self) -> usize {
         self.tasks.div_ceil(self.members.max(1))
     }
 
     /// Called after a member has received another task. Returns true if it has now reached its share.
     fn is_reached(&mut self, count: usize) -> bool {
-        let is_reached = count >= self.of_one();
+        let is_reached = count >= self.per_member();
         if is_reached {
             self.tasks = self.tasks.saturating_sub(count);
             self.members = self.members.saturating_sub(1);
@@ -50,15 +50,15 @@ struct StickyAssignment<'a> {
     targets: Vec<Tasks>,
     processes: BTreeMap<&'a Arc<str>, Vec<usize>>,
     /// Members that have their share of active tasks.
-    with_active: BTreeSet<usize>,
+    at_active_quota: BTreeSet<usize>,
     active: Share,
     /// Members that have their share of all tasks.
-    with_all: BTreeSet<usize>,
+    at_total_quota: BTreeSet<usize>,
     all: Share,
 }
 
 /// Returns the target assignments, in the order of `members`, with `standbys` standby replicas of each stateful task.
-pub fn sticky(members: &[StreamsAssignorMember], topology: &FittedTopology, standbys: usize) -> Vec<Tasks> {
+pub fn sticky(members: &[StreamsAssignorMember], topology: &ConfiguredTopology, standbys: usize) -> Vec<Tasks> {
     if members.is_empty() {
         return Vec::new();
     }
@@ -76,13 +76,13 @@ pub fn sticky(members: &[StreamsAssignorMember], topology: &FittedTopology, stan
         members,
         targets: vec![Tasks::default(); members.len()],
         processes,
-        with_active: BTreeSet::new(),
+        at_active_quota: BTreeSet::new(),
         active: Share { tasks: tasks.len(), members: members.len() },
-        with_all: BTreeSet::new(),
+        at_total_quota: BTreeSet::new(),
         all: Share { tasks: tasks.len() + stateful.len() * standbys, members: members.len() },
     };
-    assignment.place_active(tasks);
-    assignment.place_standbys(stateful, standbys);
+    assignment.assign_active(tasks);
+    assignment.assign_standbys(stateful, standbys);
     assignment.targets
 }
 
@@ -143,20 +143,20 @@ impl StickyAssignment<'_> {
     fn add_active(&mut self, member: usize, task: TaskId) {
         self.targets[member].active.insert(task);
         let count = self.targets[member].active.len();
-        if !self.with_active.contains(&member) && self.active.is_reached(count) {
-            self.with_active.insert(member);
+        if !self.at_active_quota.contains(&member) && self.active.is_reached(count) {
+            self.at_active_quota.insert(member);
         }
         self.count_task(member);
     }
 
     fn count_task(&mut self, member: usize) {
         let count = self.count(member);
-        if !self.with_all.contains(&member) && self.all.is_reached(count) {
-            self.with_all.insert(member);
+        if !self.at_total_quota.contains(&member) && self.all.is_reached(count) {
+            self.at_total_quota.insert(member);
         }
     }
 
-    fn place_active(&mut self, tasks: TaskSet) {
+    fn assign_active(&mut self, tasks: TaskSet) {
         let mut open: Vec<TaskId> = tasks.into_iter().collect();
         open.sort_by_key(by_partition);
         let mut owners: BTreeMap<&TaskId, usize> = BTreeMap::new();
@@ -164,14 +164,14 @@ impl StickyAssignment<'_> {
             owners.extend(member.before.active.iter().map(|task| (task, index)));
         }
         open.retain(|task| match owners.get(task) {
-            Some(owner) if !self.with_active.contains(owner) => {
+            Some(owner) if !self.at_active_quota.contains(owner) => {
                 self.add_active(*owner, task.clone());
                 false
             }
             _ => true,
         });
         open.retain(|task| {
-            let candidates = self.with_state(task).into_iter().filter(|member| !self.with_active.contains(member));
+            let candidates = self.with_state(task).into_iter().filter(|member| !self.at_active_quota.contains(member));
             let best = self.best(candidates);
             best.inspect(|member| self.add_active(*member, task.clone())).is_none()
         });
@@ -188,13 +188,13 @@ impl StickyAssignment<'_> {
         self.count_task(member);
     }
 
-    fn place_standbys(&mut self, mut stateful: Vec<TaskId>, standbys: usize) {
+    fn assign_standbys(&mut self, mut stateful: Vec<TaskId>, standbys: usize) {
         stateful.sort_by_key(by_partition);
         let mut open = Vec::new();
         for task in stateful.into_iter().rev() {
             for placed in 0..standbys {
                 let takes = |member: &usize| {
-                    !self.with_all.contains(member) && !self.has_task(&self.members[*member].process, &task)
+                    !self.at_total_quota.contains(member) && !self.has_task(&self.members[*member].process, &task)
                 };
                 let mut owners =
                     (0..self.members.len()).filter(|index| self.members[*index].before.active.contains(&task));
@@ -224,15 +224,18 @@ impl StickyAssignment<'_> {
 mod tests {
     use proptest::prelude::*;
 
-    use super::super::topology::FittedSubtopology;
+    use super::super::topology::ConfiguredSubtopology;
     use super::*;
 
-    fn topology(parts: &[(i32, bool)]) -> FittedTopology {
+    fn topology(parts: &[(i32, bool)]) -> ConfiguredTopology {
         let part = |(index, (tasks, is_stateful)): (usize, &(i32, bool))| {
-            let fitted = FittedSubtopology { tasks: *tasks, is_stateful: *is_stateful, sources: Vec::new() };
+            let fitted = ConfiguredSubtopology { tasks: *tasks, is_stateful: *is_stateful, sources: Vec::new() };
             (index.to_string().into(), fitted)
         };
-        FittedTopology { subtopologies: parts.iter().enumerate().map(part).collect(), ..FittedTopology::default() }
+        ConfiguredTopology {
+            subtopologies: parts.iter().enumerate().map(part).collect(),
+            ..ConfiguredTopology::default()
+        }
     }
 
     fn members(processes: &[u8], before: &[Tasks]) -> Vec<StreamsAssignorMember> {

@@ -20,7 +20,7 @@ impl StreamsGroup {
             epoch: self.epoch,
             assignment_epoch: self.assignment_epoch,
             topology: self.own.topology.clone(),
-            sizes: self.own.soft.fitted.as_ref().map_or_else(BTreeMap::new, |fitted| fitted.sizes.clone()),
+            sizes: self.own.soft.configured.as_ref().map_or_else(BTreeMap::new, |configured| configured.sizes.clone()),
             members: self.members.iter().map(member).collect(),
         }
     }

@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::assignor::{StreamsAssignorMember, sticky};
-use super::member::{StreamsProgress, TaskStep};
-use super::messages::{EndpointPartitions, StreamsGroupHeartbeat, StreamsMemberAlive};
+use super::member::{StreamsProgress, TaskReconciliation};
+use super::messages::{EndpointPartitions, StreamsGroupHeartbeat, StreamsHeartbeatReply};
 use super::record::{KeyValue, StreamsGroupValue, StreamsMemberValue, TopologyValue};
 use super::tasks::{TaskId, Tasks};
-use super::topology::{FittedTopology, StatusDetail, StreamsStatus, fit, topics};
+use super::topology::{ConfiguredTopology, StatusDetail, StreamsStatus, fit, topics};
 use super::{GroupRecord, StreamsMember, StreamsUpdate};
 use crate::group::causes::RebalanceCause;
 use crate::group::limits::after;
@@ -57,23 +57,23 @@ impl StreamsGroupHeartbeat {
 
 impl StreamsUpdate<'_> {
     /// Handles a heartbeat from a member that joins or stays in the group.
-    pub(super) fn heartbeat(&mut self, request: &StreamsGroupHeartbeat) -> Result<StreamsMemberAlive, ApiError> {
+    pub(super) fn heartbeat(&mut self, request: &StreamsGroupHeartbeat) -> Result<StreamsHeartbeatReply, ApiError> {
         let member_id = &request.member_id;
         let was_empty = self.group.members.is_empty();
         let before = self.group.members.get(member_id).cloned();
-        let has_new_metadata = self.describe_member(request, before.as_ref());
+        let has_new_metadata = self.update_member(request, before.as_ref());
         let change = has_new_metadata.then_some(RebalanceCause::SettingsChanged);
         self.note_heartbeat(member_id, request.epoch == 0, before.map(|member| member.progress.epoch), change);
-        self.take_topology(request.topology.as_ref())?;
-        let fitted = self.fit_topology()?;
-        self.check_owned(request.owned.as_ref(), &fitted)?;
-        self.raise_epoch(has_new_metadata, &fitted);
+        self.store_topology(request.topology.as_ref())?;
+        let configured = self.resolve_topology()?;
+        self.check_owned(request.owned.as_ref(), &configured)?;
+        self.raise_epoch(has_new_metadata, &configured);
         if was_empty && self.settings.streams_initial_rebalance_delay_ms > 0 {
             self.group.own.soft.is_delayed = true;
             let deadline = after(self.context.now, self.settings.streams_initial_rebalance_delay_ms);
             self.timers.push(TimerChange::Set(GroupTimer::InitialDelay(self.id.clone()), deadline));
         }
-        self.assign(&fitted);
+        self.assign(&configured);
         let has_moved = self.reconcile(member_id, request.owned.as_ref());
         self.start_session(member_id);
         if request.shuts_down {
@@ -88,32 +88,32 @@ impl StreamsUpdate<'_> {
         let epoch = member.progress.epoch;
         let is_told = request.epoch == 0 || has_moved;
         let endpoint_epoch = self.group.own.soft.endpoint_epoch;
-        Ok(StreamsMemberAlive {
+        Ok(StreamsHeartbeatReply {
             member_id: member_id.clone(),
             epoch,
             heartbeat_interval_ms: self.settings.streams_heartbeat_interval_ms,
             task_offset_interval_ms: self.settings.streams_task_offset_interval_ms,
             acceptable_recovery_lag: self.settings.streams_acceptable_recovery_lag,
-            statuses: self.statuses(member, &fitted),
+            statuses: self.statuses(member, &configured),
             tasks: is_told.then(|| member.progress.assigned.clone()),
             endpoint_epoch,
-            endpoints: (request.endpoint_epoch != endpoint_epoch).then(|| self.endpoints(&fitted)),
-            missing_topics: fitted.missing.clone(),
+            endpoints: (request.endpoint_epoch != endpoint_epoch).then(|| self.endpoints(&configured)),
+            missing_topics: configured.missing.clone(),
         })
     }
 
     /// Stores the member's metadata if it has changed. Returns true if the change requires a new assignment.
-    fn describe_member(&mut self, request: &StreamsGroupHeartbeat, before: Option<&StreamsMember>) -> bool {
+    fn update_member(&mut self, request: &StreamsGroupHeartbeat, before: Option<&StreamsMember>) -> bool {
         let metadata = request.member_metadata(before.map(|member| &*member.metadata));
         let Some(before) = before.map(|member| member.metadata.clone()) else {
-            self.note_endpoint(metadata.endpoint.0.is_some());
+            self.record_endpoint(metadata.endpoint.0.is_some());
             self.write(GroupRecord::StreamsMember(self.key(&request.member_id), Some(metadata)));
             return true;
         };
         if *before == metadata {
             return false;
         }
-        self.note_endpoint(before.endpoint != metadata.endpoint);
+        self.record_endpoint(before.endpoint != metadata.endpoint);
         let matters = before.topology_epoch != metadata.topology_epoch
             || before.rack_id != metadata.rack_id
             || before.client_tags != metadata.client_tags
@@ -123,7 +123,7 @@ impl StreamsUpdate<'_> {
         matters || !is_static
     }
 
-    fn note_endpoint(&mut self, has_changed: bool) {
+    fn record_endpoint(&mut self, has_changed: bool) {
         if has_changed {
             self.group.own.soft.endpoint_epoch += 1;
             self.has_changed = true;
@@ -131,12 +131,12 @@ impl StreamsUpdate<'_> {
     }
 
     /// Stores the topology of the first member. A member with an older topology may keep using it for a while.
-    fn take_topology(&mut self, topology: Option<&TopologyValue>) -> Result<(), ApiError> {
+    fn store_topology(&mut self, topology: Option<&TopologyValue>) -> Result<(), ApiError> {
         let Some(topology) = topology else { return Ok(()) };
         match &self.group.own.topology {
             None => {
                 self.write(GroupRecord::StreamsTopology(self.id.clone(), Some(topology.clone())));
-                self.group.own.soft.fitted = None;
+                self.group.own.soft.configured = None;
                 Ok(())
             }
             Some(known) if known.epoch > topology.epoch || **known == *topology => Ok(()),
@@ -145,27 +145,29 @@ impl StreamsUpdate<'_> {
     }
 
     /// Resolves the topology against the current topics, if either has changed.
-    pub(super) fn fit_topology(&mut self) -> Result<Arc<FittedTopology>, ApiError> {
+    pub(super) fn resolve_topology(&mut self) -> Result<Arc<ConfiguredTopology>, ApiError> {
         let at = self.context.image.index.next_offset;
-        if let Some(fitted) = self.group.own.soft.fitted.as_ref().filter(|_| self.group.own.soft.fitted_at == at) {
-            return Ok(fitted.clone());
+        if let Some(configured) =
+            self.group.own.soft.configured.as_ref().filter(|_| self.group.own.soft.configured_at == at)
+        {
+            return Ok(configured.clone());
         }
         let Some(topology) = self.group.own.topology.clone() else {
             let message = "The topology is null and the group topology is also null.";
             return Err(ApiError::new(ErrorCode::InvalidRequest, message));
         };
-        let fitted = Arc::new(fit(&topology, self.context.image)?);
-        self.group.own.soft.fitted_at = at;
-        self.group.own.soft.fitted = Some(fitted.clone());
+        let configured = Arc::new(fit(&topology, self.context.image)?);
+        self.group.own.soft.configured_at = at;
+        self.group.own.soft.configured = Some(configured.clone());
         self.has_changed = true;
-        Ok(fitted)
+        Ok(configured)
     }
 
     /// Rejects tasks that are not in the topology.
-    fn check_owned(&self, owned: Option<&Tasks>, fitted: &FittedTopology) -> Result<(), ApiError> {
-        let Some(owned) = owned.filter(|_| fitted.is_ready()) else { return Ok(()) };
+    fn check_owned(&self, owned: Option<&Tasks>, configured: &ConfiguredTopology) -> Result<(), ApiError> {
+        let Some(owned) = owned.filter(|_| configured.is_ready()) else { return Ok(()) };
         for TaskId { subtopology, partition } in owned.all() {
-            let message = match fitted.subtopologies.get(subtopology) {
+            let message = match configured.subtopologies.get(subtopology) {
                 Some(part) if (0..part.tasks).contains(partition) => continue,
                 Some(part) => format!(
                     "Task {partition} for subtopology {subtopology} is invalid. Number of tasks for this \
@@ -189,13 +191,13 @@ impl StreamsUpdate<'_> {
     }
 
     /// Increments the group epoch if a member, a topic or a setting has changed.
-    pub(super) fn raise_epoch(&mut self, has_changed: bool, fitted: &FittedTopology) {
+    pub(super) fn raise_epoch(&mut self, has_changed: bool, configured: &ConfiguredTopology) {
         let Some(topology) = self.group.own.topology.clone() else { return };
         let known = &self.group;
         let next = StreamsGroupValue {
             epoch: known.epoch.saturating_add(1),
             metadata_hash: hash_topics(&topics(&topology), self.context.image),
-            validated_topology_epoch: if fitted.is_ready() { topology.epoch } else { -1 },
+            validated_topology_epoch: if configured.is_ready() { topology.epoch } else { -1 },
             assignment_configs: self.assignment_configs(),
         };
         let differs = next.metadata_hash != known.metadata_hash
@@ -214,7 +216,7 @@ impl StreamsUpdate<'_> {
     }
 
     /// Computes the targets of all members if the group has a new epoch.
-    pub(super) fn assign(&mut self, fitted: &FittedTopology) {
+    pub(super) fn assign(&mut self, configured: &ConfiguredTopology) {
         if self.group.epoch <= self.group.assignment_epoch || self.is_waiting() {
             return;
         }
@@ -226,8 +228,8 @@ impl StreamsUpdate<'_> {
         };
         let members: Vec<StreamsAssignorMember> = group.members.iter().map(input).collect();
         let standbys = usize::try_from(self.settings.streams_num_standby_replicas).unwrap_or(0);
-        let targets = match fitted.is_ready() {
-            true => sticky(&members, fitted, standbys),
+        let targets = match configured.is_ready() {
+            true => sticky(&members, configured, standbys),
             false => vec![Tasks::default(); members.len()],
         };
         self.set_targets(targets);
@@ -246,15 +248,15 @@ impl StreamsUpdate<'_> {
         let epoch = self.group.assignment_epoch;
         let is_active_elsewhere = &is_active_elsewhere;
         let is_in_process = &is_in_process;
-        let step = TaskStep { epoch, target: &target, owned, is_active_elsewhere, is_in_process };
+        let step = TaskReconciliation { epoch, target: &target, owned, is_active_elsewhere, is_in_process };
         let Some(progress) = step.of(&member.progress) else { return false };
         self.advance(member_id, &progress);
         let has_moved = progress.assigned != member.progress.assigned;
-        self.note_endpoint(has_moved && member.metadata.endpoint.0.is_some());
+        self.record_endpoint(has_moved && member.metadata.endpoint.0.is_some());
         has_moved
     }
 
-    fn statuses(&self, member: &StreamsMember, fitted: &FittedTopology) -> Vec<StatusDetail> {
+    fn statuses(&self, member: &StreamsMember, configured: &ConfiguredTopology) -> Vec<StatusDetail> {
         let mut statuses = Vec::new();
         let own = member.metadata.topology_epoch;
         let known = self.group.own.topology.as_ref().map_or(0, |known| known.epoch);
@@ -267,7 +269,7 @@ impl StreamsUpdate<'_> {
             statuses
                 .push((StreamsStatus::AssignmentDelayed, format!("Assignment delayed due to the configured {why}.")));
         }
-        statuses.extend(fitted.problem.clone());
+        statuses.extend(configured.problem.clone());
         if let Some(member_id) = &self.group.own.soft.shutdown_by {
             let detail = format!(
                 "Streams group member {member_id} encountered a fatal error and requested a shutdown for the entire \
@@ -290,13 +292,13 @@ impl StreamsUpdate<'_> {
     }
 
     /// The partitions that each endpoint serves.
-    fn endpoints(&self, fitted: &FittedTopology) -> Vec<EndpointPartitions> {
+    fn endpoints(&self, configured: &ConfiguredTopology) -> Vec<EndpointPartitions> {
         let partitions = |tasks: &[&super::tasks::TaskSet]| {
             let mut topics: BTreeMap<TopicName, Vec<PartitionIndex>> = BTreeMap::new();
             for TaskId { subtopology, partition } in tasks.iter().flat_map(|tasks| tasks.iter()) {
-                let sources = fitted.subtopologies.get(subtopology).into_iter().flat_map(|part| &part.sources);
+                let sources = configured.subtopologies.get(subtopology).into_iter().flat_map(|part| &part.sources);
                 // A topic with fewer partitions does not have this one.
-                for topic in sources.filter(|topic| fitted.sizes.get(*topic).is_some_and(|size| partition < size)) {
+                for topic in sources.filter(|topic| configured.sizes.get(*topic).is_some_and(|size| partition < size)) {
                     topics.entry(topic.clone()).or_default().push(*partition);
                 }
             }

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use super::StreamsUpdate;
-use super::member::{StreamsProgress, TaskProgress};
-use super::messages::{StreamsGroupHeartbeat, StreamsMemberAlive};
+use super::member::{StreamsMemberState, StreamsProgress};
+use super::messages::{StreamsGroupHeartbeat, StreamsHeartbeatReply};
 use super::tasks::Tasks;
-use super::topology::FittedTopology;
+use super::topology::ConfiguredTopology;
 use crate::group::causes::RebalanceCause;
 use crate::group::modern::{LEAVING, LEAVING_STATIC, is_blank};
 use crate::group::requests::{GroupTimer, MemberId};
@@ -81,7 +81,7 @@ impl StreamsGroupHeartbeat {
 
 impl StreamsUpdate<'_> {
     /// Handles a heartbeat.
-    pub(super) fn decide(&mut self, request: &StreamsGroupHeartbeat) -> Result<StreamsMemberAlive, ApiError> {
+    pub(super) fn decide(&mut self, request: &StreamsGroupHeartbeat) -> Result<StreamsHeartbeatReply, ApiError> {
         if request.epoch < 0 {
             return self.leave(request);
         }
@@ -105,14 +105,15 @@ impl StreamsUpdate<'_> {
         let is_had = |owned: &Tasks| owned.is_within(&progress.assigned);
         let missed_response = request.epoch == progress.previous_epoch && request.owned.as_ref().is_some_and(is_had);
         // An unknown state, written by a newer version, is discarded once the member reports that it owns no tasks.
-        let is_known = progress.state != TaskProgress::Unknown || request.owned.as_ref().is_some_and(Tasks::is_empty);
+        let is_known =
+            progress.state != StreamsMemberState::Unknown || request.owned.as_ref().is_some_and(Tasks::is_empty);
         if is_known && (request.epoch == progress.epoch || missed_response) {
             return Ok(());
         }
         Err(Self::fenced(request.epoch, progress.epoch, ""))
     }
 
-    fn leave(&mut self, request: &StreamsGroupHeartbeat) -> Result<StreamsMemberAlive, ApiError> {
+    fn leave(&mut self, request: &StreamsGroupHeartbeat) -> Result<StreamsHeartbeatReply, ApiError> {
         let member_id = request.member_id.clone();
         self.check_instance(&member_id, request.instance_id.as_ref())?;
         let member = self.known_member(&member_id)?.clone();
@@ -135,9 +136,9 @@ impl StreamsUpdate<'_> {
                 epochs,
                 ..StreamsProgress::joining()
             };
-            self.set_progress(&member_id, &left);
+            self.set_assignment(&member_id, &left);
         }
-        Ok(StreamsMemberAlive {
+        Ok(StreamsHeartbeatReply {
             member_id,
             epoch: request.epoch,
             heartbeat_interval_ms: 0,
@@ -157,7 +158,7 @@ impl StreamsUpdate<'_> {
         self.group.own.soft.endpoint_epoch += 1;
         // The topology was resolved when the first member joined. If the topics have changed since, the next heartbeat
         // reports the problem.
-        let fitted = self.fit_topology().unwrap_or_else(|_| Arc::new(FittedTopology::default()));
+        let fitted = self.resolve_topology().unwrap_or_else(|_| Arc::new(ConfiguredTopology::default()));
         self.raise_epoch(true, &fitted);
         if self.group.members.is_empty() {
             self.group.own.soft.shutdown_by = None;
@@ -172,10 +173,10 @@ impl StreamsUpdate<'_> {
         if let GroupTimer::InitialDelay(_) = timer {
             self.group.own.soft.is_delayed = false;
             self.has_changed = true;
-            if let Ok(fitted) = self.fit_topology() {
+            if let Ok(fitted) = self.resolve_topology() {
                 self.assign(&fitted);
             }
-        } else if let Some(member_id) = self.note_expiry(timer) {
+        } else if let Some(member_id) = self.record_expiry(timer) {
             self.fence_member(&member_id);
         }
     }

@@ -12,7 +12,7 @@ use ottla_base::sabotage;
 
 /// The reconciliation state of a member. The numeric codes match Kafka's `streams.MemberState`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum TaskProgress {
+pub enum StreamsMemberState {
     Stable,
     /// The member has to revoke tasks.
     Unrevoked,
@@ -27,7 +27,7 @@ pub enum TaskProgress {
 pub struct StreamsProgress {
     pub epoch: i32,
     pub previous_epoch: i32,
-    pub state: TaskProgress,
+    pub state: StreamsMemberState,
     pub assigned: Tasks,
     pub revoking: Tasks,
     /// The epoch in which each active task was assigned to the member, including tasks pending revocation.
@@ -40,7 +40,7 @@ impl StreamsProgress {
         StreamsProgress {
             epoch: 0,
             previous_epoch: -1,
-            state: TaskProgress::Stable,
+            state: StreamsMemberState::Stable,
             assigned: Tasks::default(),
             revoking: Tasks::default(),
             epochs: BTreeMap::new(),
@@ -54,10 +54,10 @@ impl StreamsProgress {
             epoch: value.epoch,
             previous_epoch: value.previous_epoch,
             state: match value.state {
-                1 => TaskProgress::Stable,
-                2 => TaskProgress::Unrevoked,
-                3 => TaskProgress::Unreleased,
-                _ => TaskProgress::Unknown,
+                1 => StreamsMemberState::Stable,
+                2 => StreamsMemberState::Unrevoked,
+                3 => StreamsMemberState::Unreleased,
+                _ => StreamsMemberState::Unknown,
             },
             assigned: Tasks {
                 active: tasks(&value.active),
@@ -78,10 +78,10 @@ impl StreamsProgress {
             epoch: self.epoch,
             previous_epoch: self.previous_epoch,
             state: match self.state {
-                TaskProgress::Stable => 1,
-                TaskProgress::Unrevoked => 2,
-                TaskProgress::Unreleased => 3,
-                TaskProgress::Unknown => 127,
+                StreamsMemberState::Stable => 1,
+                StreamsMemberState::Unrevoked => 2,
+                StreamsMemberState::Unreleased => 3,
+                StreamsMemberState::Unknown => 127,
             },
             active: lists_with_epochs(&self.assigned.active, &self.epochs),
             standby: lists(&self.assigned.standby),
@@ -94,7 +94,7 @@ impl StreamsProgress {
 
     /// True if the member has reached its target assignment for this epoch.
     pub fn has_reached(&self, epoch: i32) -> bool {
-        self.state == TaskProgress::Stable && self.epoch == epoch
+        self.state == StreamsMemberState::Stable && self.epoch == epoch
     }
 
     /// True if the task is active on this member, whether it is assigned or pending revocation.
@@ -104,7 +104,7 @@ impl StreamsProgress {
 }
 
 /// The inputs that determine a member's next reconciliation step.
-pub struct TaskStep<'a> {
+pub struct TaskReconciliation<'a> {
     /// The epoch of the target assignment.
     pub epoch: i32,
     pub target: &'a Tasks,
@@ -116,7 +116,7 @@ pub struct TaskStep<'a> {
     pub is_in_process: &'a dyn Fn(&TaskId) -> bool,
 }
 
-impl TaskStep<'_> {
+impl TaskReconciliation<'_> {
     fn may_own(&self, tasks: &Tasks) -> bool {
         !tasks.is_empty() && self.owned.is_none_or(|owned| owned.overlap(tasks))
     }
@@ -124,9 +124,9 @@ impl TaskStep<'_> {
     /// Returns the member's state after this step, or `None` if nothing changes.
     pub fn of(&self, now: &StreamsProgress) -> Option<StreamsProgress> {
         let waits = match now.state {
-            TaskProgress::Stable => now.epoch == self.epoch,
-            TaskProgress::Unrevoked => self.may_own(&now.revoking),
-            TaskProgress::Unreleased | TaskProgress::Unknown => false,
+            StreamsMemberState::Stable => now.epoch == self.epoch,
+            StreamsMemberState::Unrevoked => self.may_own(&now.revoking),
+            StreamsMemberState::Unreleased | StreamsMemberState::Unknown => false,
         };
         let next = if waits { return None } else { self.towards_target(now) };
         (next != *now).then_some(StreamsProgress { previous_epoch: now.epoch, ..next })
@@ -152,7 +152,7 @@ impl TaskStep<'_> {
         // An active task can become a standby at once, because its state is already there.
         assigned.standby.extend(revoking.active.intersection(&target.standby).cloned());
         if self.may_own(&revoking) {
-            return self.progress(now, now.epoch, TaskProgress::Unrevoked, assigned, revoking);
+            return self.progress(now, now.epoch, StreamsMemberState::Unrevoked, assigned, revoking);
         }
         let mut is_waiting = false;
         for task in target.active.iter().filter(|task| !has.active.contains(*task)) {
@@ -180,7 +180,7 @@ impl TaskStep<'_> {
                 role.insert(task.clone());
             }
         }
-        let state = if is_waiting { TaskProgress::Unreleased } else { TaskProgress::Stable };
+        let state = if is_waiting { StreamsMemberState::Unreleased } else { StreamsMemberState::Stable };
         self.progress(now, self.epoch, state, assigned, Tasks::default())
     }
 
@@ -188,7 +188,7 @@ impl TaskStep<'_> {
         &self,
         now: &StreamsProgress,
         epoch: i32,
-        state: TaskProgress,
+        state: StreamsMemberState,
         assigned: Tasks,
         revoking: Tasks,
     ) -> StreamsProgress {
@@ -221,7 +221,7 @@ mod tests {
         let is_in_process = |_: &TaskId| false;
         let is_active_elsewhere = &is_active_elsewhere;
         let is_in_process = &is_in_process;
-        TaskStep { epoch: 5, target, owned, is_active_elsewhere, is_in_process }.of(now)
+        TaskReconciliation { epoch: 5, target, owned, is_active_elsewhere, is_in_process }.of(now)
     }
 
     #[test]
@@ -229,7 +229,7 @@ mod tests {
         let now = stable(of(&[0, 1], &[], &[]));
         let target = of(&[0], &[1], &[]);
         let first = step(&now, &target, None, &[]).unwrap();
-        assert_eq!((first.state, first.epoch), (TaskProgress::Unrevoked, 4));
+        assert_eq!((first.state, first.epoch), (StreamsMemberState::Unrevoked, 4));
         assert_eq!((&first.assigned, &first.revoking), (&target, &of(&[1], &[], &[])));
         assert_eq!(step(&first, &target, Some(&of(&[0, 1], &[], &[])), &[]), None);
         let second = step(&first, &target, Some(&of(&[0], &[1], &[])), &[]).unwrap();
@@ -243,7 +243,7 @@ mod tests {
         let now = stable(of(&[], &[0], &[1]));
         let target = of(&[0], &[1], &[]);
         let first = step(&now, &target, None, &[0]).unwrap();
-        assert_eq!((first.state, first.epoch), (TaskProgress::Unreleased, 5));
+        assert_eq!((first.state, first.epoch), (StreamsMemberState::Unreleased, 5));
         assert_eq!(first.assigned, of(&[], &[0, 1], &[]), "a warm-up changes its role at once");
         assert_eq!(step(&first, &target, None, &[0]), None);
         let second = step(&first, &target, None, &[]).unwrap();

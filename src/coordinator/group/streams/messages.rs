@@ -45,7 +45,7 @@ pub struct EndpointPartitions {
 
 /// The response to a member's heartbeat.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct StreamsMemberAlive {
+pub struct StreamsHeartbeatReply {
     pub member_id: MemberId,
     pub epoch: i32,
     /// 0 for a member that is leaving.

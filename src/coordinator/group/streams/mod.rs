@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Invariants: tasks are assigned only while the topology matches the existing topics; otherwise every target
-//! assignment is empty. All of this is hard (persisted) state, except for [`StreamsSoft`].
+//! assignment is empty. All of this is hard (persisted) state, except for [`StreamsSoftState`].
 
 mod assignor;
 mod describe;
@@ -25,11 +25,11 @@ pub mod topology;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use self::member::{StreamsProgress, TaskProgress};
+use self::member::{StreamsMemberState, StreamsProgress};
 use self::record::{KeyValue, StreamsMemberValue, TopologyValue};
 use self::tasks::{TaskId, Tasks};
-use self::topology::FittedTopology;
-use super::causes::ReadPartitions;
+use self::topology::ConfiguredTopology;
+use super::causes::ConsumedPartitions;
 use super::consumer::record::{MemberKey, TargetEpochValue};
 use super::modern::update::ModernUpdate;
 use super::modern::{GroupKind, ModernGroup, ModernMember};
@@ -49,10 +49,10 @@ pub(super) type StreamsUpdate<'a> = ModernUpdate<'a, StreamsKind>;
 
 /// In-memory state of the shard's leader, which the next leader rebuilds.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-struct StreamsSoft {
+struct StreamsSoftState {
     /// The metadata log offset at which the topology was resolved, and the result.
-    fitted_at: Offset,
-    fitted: Option<Arc<FittedTopology>>,
+    configured_at: Offset,
+    configured: Option<Arc<ConfiguredTopology>>,
     /// The group was empty, and is waiting for more members before it assigns tasks.
     is_delayed: bool,
     /// The member that requested the shutdown of the application.
@@ -71,12 +71,12 @@ pub(super) struct StreamsKind {
     /// The settings that target assignments depend on, as of the last group epoch increment.
     assignment_configs: Vec<KeyValue>,
     topology: Option<Arc<TopologyValue>>,
-    soft: StreamsSoft,
+    soft: StreamsSoftState,
 }
 
 impl Default for StreamsKind {
     fn default() -> StreamsKind {
-        let soft = StreamsSoft::default();
+        let soft = StreamsSoftState::default();
         StreamsKind { validated_topology_epoch: -1, assignment_configs: Vec::new(), topology: None, soft }
     }
 }
@@ -132,7 +132,7 @@ impl StreamsGroup {
     #[cfg(test)]
     pub(super) fn hard(&self) -> StreamsGroup {
         let mut hard = self.clone();
-        hard.own.soft = StreamsSoft::default();
+        hard.own.soft = StreamsSoftState::default();
         hard
     }
 }
@@ -160,7 +160,7 @@ impl GroupKind for StreamsKind {
                 group.put_target(&key.member_id, value.as_ref().map(Tasks::from_target))
             }
             GroupRecord::StreamsAssignment(key, value) => {
-                group.put_progress(&key.member_id, value.as_ref().map(StreamsProgress::from_value));
+                group.put_assignment(&key.member_id, value.as_ref().map(StreamsProgress::from_value));
             }
             GroupRecord::StreamsTopology(_, value) => group.own.topology = value.clone().map(Arc::new),
             // The group's tombstone, and the records of other group types.
@@ -223,8 +223,8 @@ impl GroupKind for StreamsKind {
         metadata.rebalance_timeout_ms
     }
 
-    fn read_partitions(group: &StreamsGroup, member: &StreamsMember, _: &ClusterImage) -> ReadPartitions {
-        let mut read = ReadPartitions::new();
+    fn read_partitions(group: &StreamsGroup, member: &StreamsMember, _: &ClusterImage) -> ConsumedPartitions {
+        let mut read = ConsumedPartitions::new();
         for part in group.own.topology.iter().flat_map(|known| &known.subtopologies) {
             for task in member.progress.assigned.active.iter().filter(|task| task.subtopology == part.id) {
                 let topics = part.sources.iter().chain(part.repartition_sources.iter().map(|topic| &topic.name));
@@ -247,7 +247,7 @@ impl GroupKind for StreamsKind {
     }
 
     fn revocation_timeout_ms(member: &StreamsMember) -> Option<i32> {
-        (member.progress.state == TaskProgress::Unrevoked).then_some(member.metadata.rebalance_timeout_ms)
+        (member.progress.state == StreamsMemberState::Unrevoked).then_some(member.metadata.rebalance_timeout_ms)
     }
 
     fn forget(&mut self, member_id: &MemberId) {

@@ -34,9 +34,7 @@ impl GroupShard {
             None if request.epoch == 0 => Ok(new()),
             None => Err(not_found(format!("Streams group {id} not found."))),
             // A classic group without members is replaced; its offsets are kept.
-            Some(GroupEntry { is_stored, group: Group::Classic(group) })
-                if request.epoch == 0 && group.is_deserted() =>
-            {
+            Some(GroupEntry { is_stored, group: Group::Classic(group) }) if request.epoch == 0 && group.is_vacant() => {
                 let mut update = new();
                 if *is_stored {
                     update.write(GroupRecord::ClassicGroup(id.clone(), None));

@@ -34,7 +34,7 @@ pub type StatusDetail = (StreamsStatus, String);
 
 /// A subtopology whose topics are known.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct FittedSubtopology {
+pub struct ConfiguredSubtopology {
     /// The number of tasks: one for each partition number of its source topics.
     pub tasks: PartitionIndex,
     /// True if the subtopology has changelog topics.
@@ -45,8 +45,8 @@ pub struct FittedSubtopology {
 
 /// A topology that matches the existing topics, apart from internal topics that can still be created.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-pub struct FittedTopology {
-    pub subtopologies: BTreeMap<Arc<str>, FittedSubtopology>,
+pub struct ConfiguredTopology {
+    pub subtopologies: BTreeMap<Arc<str>, ConfiguredSubtopology>,
     /// The number of partitions of every topic.
     pub sizes: BTreeMap<TopicName, PartitionIndex>,
     /// The missing internal topics, with their computed partition counts.
@@ -55,14 +55,14 @@ pub struct FittedTopology {
     pub problem: Option<StatusDetail>,
 }
 
-impl FittedTopology {
+impl ConfiguredTopology {
     /// True if tasks can be assigned.
     pub fn is_ready(&self) -> bool {
         self.problem.is_none()
     }
 
     pub fn tasks(&self) -> TaskSet {
-        let of_one = |(id, fitted): (&Arc<str>, &FittedSubtopology)| {
+        let of_one = |(id, fitted): (&Arc<str>, &ConfiguredSubtopology)| {
             let id = id.clone();
             (0..fitted.tasks).map(move |partition| TaskId { subtopology: id.clone(), partition }).collect::<Vec<_>>()
         };
@@ -85,7 +85,7 @@ pub fn topics(topology: &TopologyValue) -> BTreeSet<TopicName> {
 
 /// Resolves a topology against the topics in an image. Returns an error if the topology is invalid regardless of the
 /// topics.
-pub fn fit(topology: &TopologyValue, image: &ClusterImage) -> Result<FittedTopology, ApiError> {
+pub fn fit(topology: &TopologyValue, image: &ClusterImage) -> Result<ConfiguredTopology, ApiError> {
     let size = |name: &TopicName| {
         image.topics.by_name(name).map(|topic| PartitionIndex::try_from(topic.partitions.len()).unwrap_or(i32::MAX))
     };
@@ -109,14 +109,14 @@ pub fn fit(topology: &TopologyValue, image: &ClusterImage) -> Result<FittedTopol
             }
         }
     }
-    let mut fitted = FittedTopology::default();
+    let mut fitted = ConfiguredTopology::default();
     for part in &topology.subtopologies {
         let sources: Vec<TopicName> = sources(part).cloned().collect();
         let tasks = sources.iter().filter_map(|source| sizes.get(source).copied()).max();
         let tasks = tasks.ok_or_else(|| invalid("Subtopology does not contain any source topics"))?;
         part.changelogs.iter().for_each(|changelog| _ = sizes.insert(changelog.name.clone(), tasks));
         let is_stateful = !part.changelogs.is_empty();
-        fitted.subtopologies.insert(part.id.clone(), FittedSubtopology { tasks, is_stateful, sources });
+        fitted.subtopologies.insert(part.id.clone(), ConfiguredSubtopology { tasks, is_stateful, sources });
     }
     let internal =
         topology.subtopologies.iter().flat_map(|part| part.repartition_sources.iter().chain(&part.changelogs));
@@ -144,8 +144,8 @@ pub fn fit(topology: &TopologyValue, image: &ClusterImage) -> Result<FittedTopol
     Ok(fitted)
 }
 
-fn refused(status: StreamsStatus, detail: String) -> FittedTopology {
-    FittedTopology { problem: Some((status, detail)), ..FittedTopology::default() }
+fn refused(status: StreamsStatus, detail: String) -> ConfiguredTopology {
+    ConfiguredTopology { problem: Some((status, detail)), ..ConfiguredTopology::default() }
 }
 
 /// Formats the first few names, followed by the number of remaining ones.

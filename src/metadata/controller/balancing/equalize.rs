@@ -9,7 +9,7 @@
 use std::cmp::Reverse;
 use std::collections::VecDeque;
 
-use super::layout::{ClusterLayout, Holding, PartitionRow};
+use super::layout::{ClusterLayout, LoadDimension, PartitionRow};
 
 /// Which replicas or leaderships may be transferred.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -22,27 +22,27 @@ pub enum EqualizerScope {
 
 /// Evens out the replicas or leaderships of one topic. If `topic` is `None`, evens out the per-broker totals without
 /// making any topic less balanced.
-pub fn equalize(layout: &mut ClusterLayout, what: Holding, topic: Option<usize>, reach: EqualizerScope) {
+pub fn equalize(layout: &mut ClusterLayout, what: LoadDimension, topic: Option<usize>, reach: EqualizerScope) {
     let unsettled = layout.open();
     let mut equalizer = Equalizer { layout, what, topic, reach, unsettled, held: Vec::new(), cursors: Vec::new() };
     if equalizer.widest_gap().is_none() {
         return;
     }
-    equalizer.list_holdings();
+    equalizer.index_partitions();
     if equalizer.held.iter().all(Vec::is_empty) {
         return;
     }
     while let Some((from, lower)) = equalizer.widest_gap() {
-        match lower.iter().find_map(|to| Some((equalizer.next_to_pass(from, *to)?, *to))) {
-            Some((row, to)) => equalizer.pass(ChainLink { row, from, to }),
-            None => equalizer.pass_along_chain(from, &lower),
+        match lower.iter().find_map(|to| Some((equalizer.next_to_transfer(from, *to)?, *to))) {
+            Some((row, to)) => equalizer.pass(TransferStep { row, from, to }),
+            None => equalizer.transfer_along_chain(from, &lower),
         }
     }
 }
 
 /// A single transfer between two brokers.
 #[derive(Clone, Copy)]
-struct ChainLink {
+struct TransferStep {
     row: usize,
     from: usize,
     to: usize,
@@ -50,7 +50,7 @@ struct ChainLink {
 
 struct Equalizer<'a> {
     layout: &'a mut ClusterLayout,
-    what: Holding,
+    what: LoadDimension,
     topic: Option<usize>,
     reach: EqualizerScope,
     unsettled: Vec<usize>,
@@ -77,7 +77,7 @@ impl Equalizer<'_> {
         (!lower.is_empty()).then_some((from, lower))
     }
 
-    fn list_holdings(&mut self) {
+    fn index_partitions(&mut self) {
         let ClusterLayout { hosts, topics, rows, .. } = &*self.layout;
         self.held = vec![Vec::new(); hosts.len()];
         self.cursors = vec![0; hosts.len() * hosts.len()];
@@ -99,8 +99,8 @@ impl Equalizer<'_> {
     /// True if the broker has a replica or the leadership of this partition and may transfer it.
     fn holds(&self, row: &PartitionRow, host: usize) -> bool {
         let has = match self.what {
-            Holding::Replica => row.now.contains(&host),
-            Holding::Leadership => row.now.first() == Some(&host),
+            LoadDimension::Replica => row.now.contains(&host),
+            LoadDimension::Leadership => row.now.first() == Some(&host),
         };
         has && ((self.reach == EqualizerScope::All && row.is_free()) || is_moving(self.what, row, host))
     }
@@ -109,44 +109,44 @@ impl Equalizer<'_> {
     fn fits(&self, row: &PartitionRow, from: usize, to: usize) -> bool {
         let count = |host| self.layout.count(self.what, row.topic, host);
         let is_allowed = match self.what {
-            Holding::Replica => self.layout.may_move(row, from, to),
-            Holding::Leadership => row.now.contains(&to),
+            LoadDimension::Replica => self.layout.may_move(row, from, to),
+            LoadDimension::Leadership => row.now.contains(&to),
         };
         is_allowed && (self.topic.is_some() || count(from) > count(to))
     }
 
-    fn may_pass(&self, ChainLink { row, from, to }: ChainLink) -> bool {
+    fn may_transfer(&self, TransferStep { row, from, to }: TransferStep) -> bool {
         let row = &self.layout.rows[row];
         self.fits(row, from, to) && self.holds(row, from)
     }
 
-    fn next_to_pass(&mut self, from: usize, to: usize) -> Option<usize> {
+    fn next_to_transfer(&mut self, from: usize, to: usize) -> Option<usize> {
         let cursor = from * self.held.len() + to;
         let rest = &self.held[from][self.cursors[cursor] as usize..];
-        let at = rest.iter().position(|row| self.may_pass(ChainLink { row: *row, from, to }));
+        let at = rest.iter().position(|row| self.may_transfer(TransferStep { row: *row, from, to }));
         self.cursors[cursor] += at.unwrap_or(rest.len()) as u32;
         Some(rest[at?])
     }
 
-    fn pass(&mut self, ChainLink { row, from, to }: ChainLink) {
+    fn pass(&mut self, TransferStep { row, from, to }: TransferStep) {
         match self.what {
-            Holding::Replica => self.layout.move_replica(row, Some(from), to),
-            Holding::Leadership => self.layout.prefer(row, to),
+            LoadDimension::Replica => self.layout.move_replica(row, Some(from), to),
+            LoadDimension::Leadership => self.layout.prefer(row, to),
         }
         self.held[to].push(row);
     }
 
     /// Makes one transfer from `from` to one of `lower` through other brokers. If there is no such chain, marks all
     /// reachable brokers as settled.
-    fn pass_along_chain(&mut self, from: usize, lower: &[usize]) {
+    fn transfer_along_chain(&mut self, from: usize, lower: &[usize]) {
         let chain = match self.search(from, lower) {
             Ok(chain) => chain,
             Err(unreached) => return self.unsettled = unreached,
         };
         for (done, link) in chain.iter().enumerate() {
-            if !self.may_pass(*link) {
+            if !self.may_transfer(*link) {
                 // Two links involve the same partition or topic and are mutually exclusive.
-                chain[..done].iter().rev().for_each(|it| self.pass(ChainLink { from: it.to, to: it.from, ..*it }));
+                chain[..done].iter().rev().for_each(|it| self.pass(TransferStep { from: it.to, to: it.from, ..*it }));
                 return self.unsettled.retain(|host| *host != from);
             }
             self.pass(*link);
@@ -154,7 +154,7 @@ impl Equalizer<'_> {
     }
 
     /// Returns the shortest chain, last link first, or as the error the brokers that no chain reaches.
-    fn search(&self, start: usize, lower: &[usize]) -> Result<Vec<ChainLink>, Vec<usize>> {
+    fn search(&self, start: usize, lower: &[usize]) -> Result<Vec<TransferStep>, Vec<usize>> {
         let mut unreached: Vec<usize> = self.unsettled.iter().copied().filter(|host| *host != start).collect();
         let mut reached_by = vec![None; self.held.len()];
         let mut queue = VecDeque::from([start]);
@@ -162,7 +162,7 @@ impl Equalizer<'_> {
             for row in self.held[from].iter().copied().filter(|row| self.holds(&self.layout.rows[*row], from)) {
                 while let Some(at) = unreached.iter().position(|to| self.fits(&self.layout.rows[row], from, *to)) {
                     let to = unreached.remove(at);
-                    reached_by[to] = Some(ChainLink { row, from, to });
+                    reached_by[to] = Some(TransferStep { row, from, to });
                     if lower.contains(&to) {
                         return Ok(std::iter::successors(reached_by[to], |link| reached_by[link.from]).collect());
                     }
@@ -174,9 +174,9 @@ impl Equalizer<'_> {
     }
 }
 
-fn is_moving(what: Holding, row: &PartitionRow, host: usize) -> bool {
+fn is_moving(what: LoadDimension, row: &PartitionRow, host: usize) -> bool {
     match what {
-        Holding::Replica => !row.before.contains(&host),
-        Holding::Leadership => row.now != row.before,
+        LoadDimension::Replica => !row.before.contains(&host),
+        LoadDimension::Leadership => row.now != row.before,
     }
 }

@@ -8,14 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::requests::Goals;
+use super::requests::BalanceGoals;
 use super::usage::ClusterUsage;
 use crate::controller::partition_change::without;
 use crate::gate::capabilities::{Capability, ReplicaRequirements};
 use ottla_base::ids::{BrokerId, PartitionIndex, TopicId};
 use ottla_base::sabotage;
 use ottla_image::ClusterImage;
-use ottla_image::balancing::{PartitionNote, is_own_move, parse_brokers};
+use ottla_image::balancing::{PartitionNote, is_balancer_move, parse_brokers};
 use ottla_image::topics::Topic;
 
 /// Balancing fills a disk only up to this many percentage points below its limit, and reduces an overfull disk to the
@@ -50,7 +50,7 @@ pub struct ReplicaHost {
 
 /// Why a partition cannot be moved now.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Immobility {
+pub enum ImmovableReason {
     Offline,
     Reassigning,
 }
@@ -67,17 +67,17 @@ pub struct PartitionRow {
     pub had: Vec<usize>,
     pub required: Vec<Capability>,
     pub is_pinned: bool,
-    pub frozen: Option<Immobility>,
+    pub frozen: Option<ImmovableReason>,
 }
 
 /// What is counted and evened out.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Holding {
+pub enum LoadDimension {
     Replica,
     Leadership,
 }
 
-struct HoldingTally {
+struct LoadCounts {
     /// Indexed by `topic * brokers + broker`.
     by_topic: Vec<u32>,
     totals: Vec<u32>,
@@ -90,15 +90,14 @@ pub struct ClusterLayout {
     /// Each topic, with the index range of its rows.
     pub topics: Vec<(Arc<Topic>, Range<usize>)>,
     pub rows: Vec<PartitionRow>,
-    /// Indexed by [`Holding`].
-    tallies: [HoldingTally; 2],
+    /// Indexed by [`LoadDimension`].
+    tallies: [LoadCounts; 2],
 }
 
 impl ClusterLayout {
-    pub fn new(image: &ClusterImage, goals: &Goals, usage: &ClusterUsage) -> ClusterLayout {
+    pub fn new(image: &ClusterImage, goals: &BalanceGoals, usage: &ClusterUsage) -> ClusterLayout {
         let hosts = hosts(image, goals, usage);
-        let tally =
-            || HoldingTally { by_topic: vec![0; image.topics.len() * hosts.len()], totals: vec![0; hosts.len()] };
+        let tally = || LoadCounts { by_topic: vec![0; image.topics.len() * hosts.len()], totals: vec![0; hosts.len()] };
         let tallies = [tally(), tally()];
         let rows = Vec::with_capacity(image.topics.partition_count());
         let mut layout = ClusterLayout { hosts, topics: Vec::new(), rows, tallies };
@@ -116,24 +115,25 @@ impl ClusterLayout {
         (0..self.hosts.len()).filter(|host| self.hosts[*host].role == HostRole::Open).collect()
     }
 
-    pub fn count(&self, what: Holding, topic: usize, host: usize) -> u32 {
+    pub fn count(&self, what: LoadDimension, topic: usize, host: usize) -> u32 {
         self.tallies[what as usize].by_topic[topic * self.hosts.len() + host]
     }
 
-    pub fn total(&self, what: Holding, host: usize) -> u32 {
+    pub fn total(&self, what: LoadDimension, host: usize) -> u32 {
         self.tallies[what as usize].totals[host]
     }
 
     /// Counts the partition's replicas in the rack of `host`, excluding the one on `apart`.
-    pub fn in_rack(&self, row: &PartitionRow, host: usize, apart: Option<usize>) -> usize {
+    pub fn count_in_rack(&self, row: &PartitionRow, host: usize, apart: Option<usize>) -> usize {
         let rack = self.hosts[host].rack;
         row.now.iter().filter(|other| Some(**other) != apart && self.hosts[**other].rack == rack).count()
     }
 
     /// Checks the rack rule: a replica never moves to a rack that holds more of the partition's other replicas than the
     /// rack it leaves.
-    pub fn keeps_racks(&self, row: &PartitionRow, from: usize, to: usize) -> bool {
-        self.hosts[from].rack.is_none() || self.in_rack(row, to, Some(from)) <= self.in_rack(row, from, Some(from))
+    pub fn satisfies_rack_rule(&self, row: &PartitionRow, from: usize, to: usize) -> bool {
+        self.hosts[from].rack.is_none()
+            || self.count_in_rack(row, to, Some(from)) <= self.count_in_rack(row, from, Some(from))
     }
 
     /// True if the broker stays within its disk limit after receiving this replica.
@@ -142,13 +142,14 @@ impl ClusterLayout {
     }
 
     /// The capability that a broker lacks for a new replica of this partition.
-    pub fn unmet(&self, row: &PartitionRow, to: usize) -> Option<Capability> {
+    pub fn unmet_capability(&self, row: &PartitionRow, to: usize) -> Option<Capability> {
         row.required.iter().copied().find(|capability| self.hosts[to].missing.contains(capability))
     }
 
     /// True if a replica that is not required to move may move to the open broker `to`.
     pub fn may_move(&self, row: &PartitionRow, from: usize, to: usize) -> bool {
-        if row.now.contains(&to) || !self.keeps_racks(row, from, to) || self.unmet(row, to).is_some() {
+        if row.now.contains(&to) || !self.satisfies_rack_rule(row, from, to) || self.unmet_capability(row, to).is_some()
+        {
             return false;
         }
         let spare = self.hosts[to].room - self.hosts[to].margin;
@@ -192,7 +193,7 @@ impl ClusterLayout {
         }
     }
 
-    fn place_of(&self, id: BrokerId) -> Option<usize> {
+    fn broker_index(&self, id: BrokerId) -> Option<usize> {
         self.hosts.binary_search_by_key(&id, |host| host.id).ok()
     }
 
@@ -203,19 +204,19 @@ impl ClusterLayout {
         for (index, partition) in (0..).zip(&topic.partitions) {
             let bytes = usage.partition_bytes(topic.id, index, partition);
             for id in partition.adding.iter().chain(&partition.removing) {
-                let Some(host) = self.place_of(*id).map(|host| &mut self.hosts[host]) else { continue };
+                let Some(host) = self.broker_index(*id).map(|host| &mut self.hosts[host]) else { continue };
                 match partition.adding.contains(id) {
                     true => host.room -= i128::from(bytes.saturating_sub(usage.copied_bytes(topic.id, index, *id))),
                     false => host.outgoing += i128::from(bytes),
                 }
             }
             let is_users = partition.is_reassigning()
-                && !is_own_move(image, topic.id, index)
+                && !is_balancer_move(image, topic.id, index)
                 && !sabotage::on(sabotage::UserMoveOverridden);
-            let frozen = is_users.then_some(Immobility::Reassigning);
-            let frozen = partition.leader.map_or(Some(Immobility::Offline), |_| frozen);
+            let frozen = is_users.then_some(ImmovableReason::Reassigning);
+            let frozen = partition.leader.map_or(Some(ImmovableReason::Offline), |_| frozen);
             let target = without(&partition.replicas, &partition.removing);
-            let before: Vec<usize> = target.into_iter().filter_map(|id| self.place_of(id)).collect();
+            let before: Vec<usize> = target.into_iter().filter_map(|id| self.broker_index(id)).collect();
             let now = before.clone();
             let had = Vec::new();
             let required = ReplicaRequirements::of_moves(image, topic, &partition.replicas).0;
@@ -239,7 +240,7 @@ impl ClusterLayout {
         let row_of = |topic, index| rows.get(&topic)?.clone().nth(usize::try_from(index).ok()?);
         for (topic, index, text) in PartitionNote::Had.all(image) {
             let Some(row) = row_of(topic, index) else { continue };
-            self.rows[row].had = parse_brokers(text).filter_map(|id| self.place_of(id)).collect();
+            self.rows[row].had = parse_brokers(text).filter_map(|id| self.broker_index(id)).collect();
         }
         for row in PartitionNote::Pinned.all(image).filter_map(|(topic, index, _)| row_of(topic, index)) {
             self.rows[row].is_pinned = !sabotage::on(sabotage::UserMoveOverridden);
@@ -254,13 +255,13 @@ impl PartitionRow {
     }
 
     /// Returns the brokers that receive a new replica.
-    pub fn arrivals(&self) -> impl Iterator<Item = usize> {
+    pub fn added_brokers(&self) -> impl Iterator<Item = usize> {
         self.now.iter().copied().filter(|host| !self.before.contains(host))
     }
 }
 
 /// The brokers that are registered or have replicas.
-fn hosts(image: &ClusterImage, goals: &Goals, usage: &ClusterUsage) -> Vec<ReplicaHost> {
+fn hosts(image: &ClusterImage, goals: &BalanceGoals, usage: &ClusterUsage) -> Vec<ReplicaHost> {
     let mut hosting = BTreeSet::new();
     for partition in image.topics.iter().flat_map(|topic| &topic.partitions) {
         hosting.extend(partition.replicas.iter().copied());

@@ -12,8 +12,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use super::equalize::{EqualizerScope, equalize};
-use super::layout::{ClusterLayout, Holding, HostRole, Immobility, PartitionRow};
-use super::requests::Goals;
+use super::layout::{ClusterLayout, HostRole, ImmovableReason, LoadDimension, PartitionRow};
+use super::requests::BalanceGoals;
 use super::usage::ClusterUsage;
 use crate::gate::capabilities::Capability;
 use ottla_base::ids::{BrokerId, PartitionIndex, TopicId, TopicIdPartition};
@@ -33,7 +33,7 @@ pub struct PlannedMove {
 
 /// Why a replica cannot leave its broker, or be added.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Hindrance {
+pub enum MoveBlocker {
     Brokers,
     /// This broker could take the replica if it had the capability.
     Capability(BrokerId, Capability),
@@ -49,7 +49,7 @@ pub struct MovePlan {
     /// The moves, in the order in which they start.
     pub moves: Vec<PlannedMove>,
     /// The partitions that cannot be changed, keyed by the reason and by the broker that should give them up.
-    pub hindered: BTreeMap<(Hindrance, Option<BrokerId>), Vec<TopicIdPartition>>,
+    pub blocked_moves: BTreeMap<(MoveBlocker, Option<BrokerId>), Vec<TopicIdPartition>>,
     /// The number of replicas and preferred leaders on each broker once the plan is complete.
     pub outcome: BTreeMap<BrokerId, (usize, usize)>,
     /// The brokers that the plan assigns replicas to, or might.
@@ -64,17 +64,17 @@ impl PlannedMove {
 }
 
 /// Plans the moves that take the cluster from `image` to `goals`.
-pub fn plan(image: &ClusterImage, goals: &Goals, usage: &ClusterUsage) -> MovePlan {
+pub fn plan(image: &ClusterImage, goals: &BalanceGoals, usage: &ClusterUsage) -> MovePlan {
     let layout = ClusterLayout::new(image, goals, usage);
     let mut planner = ReplicaPlanner { open: layout.open(), layout, plan: MovePlan::default() };
     if goals.is_empty() {
         return planner.finish();
     }
     let reach =
-        |topic| if goals.balance || planner.was_even(topic) { EqualizerScope::All } else { EqualizerScope::Moving };
+        |topic| if goals.balance || planner.was_balanced(topic) { EqualizerScope::All } else { EqualizerScope::Moving };
     let reaches: Vec<EqualizerScope> = (0..image.topics.len()).map(reach).collect();
     for row in 0..planner.layout.rows.len() {
-        planner.place_homeless(row, goals.factor);
+        planner.place_unassigned(row, goals.factor);
     }
     if goals.balance {
         let has_rack =
@@ -86,11 +86,11 @@ pub fn plan(image: &ClusterImage, goals: &Goals, usage: &ClusterUsage) -> MovePl
             racks.dedup_by_key(|host| planner.layout.hosts[*host].rack);
             (0..planner.layout.rows.len()).for_each(|row| planner.spread_over_racks(row, &racks));
         }
-        planner.open.clone().into_iter().for_each(|host| planner.relieve(host));
+        planner.open.clone().into_iter().for_each(|host| planner.relieve_full_disk(host));
     }
-    planner.equalize(Holding::Replica, &reaches, goals.balance);
+    planner.equalize(LoadDimension::Replica, &reaches, goals.balance);
     (0..planner.layout.rows.len()).for_each(|row| planner.choose_leader(row));
-    planner.equalize(Holding::Leadership, &reaches, goals.balance);
+    planner.equalize(LoadDimension::Leadership, &reaches, goals.balance);
     planner.sabotage();
     planner.finish()
 }
@@ -107,7 +107,7 @@ impl ReplicaPlanner {
     }
 
     /// True if the topic loses replicas to a drain and was balanced before its first move.
-    fn was_even(&self, topic: usize) -> bool {
+    fn was_balanced(&self, topic: usize) -> bool {
         let mut counts = vec![0; self.layout.hosts.len()];
         for row in &self.layout.rows[self.layout.topics[topic].1.clone()] {
             row.had.get(..row.before.len()).unwrap_or(&row.before).iter().for_each(|host| counts[*host] += 1);
@@ -120,57 +120,61 @@ impl ReplicaPlanner {
     }
 
     /// Finds brokers for a partition's replicas that are on leaving brokers, and for its missing replicas.
-    fn place_homeless(&mut self, row: usize, factor: usize) {
+    fn place_unassigned(&mut self, row: usize, factor: usize) {
         let before = &self.layout.rows[row].before;
         let leaving = before.iter().copied().filter(|host| self.is_leaving(*host)).map(Some);
         // Trying one more replica than can ever be placed is enough to report the problem.
         let missing = (before.len()..factor.min(self.layout.hosts.len() + 1)).map(|_| None);
         for from in leaving.chain(missing).collect::<Vec<_>>() {
-            match self.new_home(&self.layout.rows[row], from) {
+            match self.choose_destination(&self.layout.rows[row], from) {
                 Ok(to) => self.layout.move_replica(row, from, to),
-                Err(why) => self.hinder(why, from, row),
+                Err(why) => self.record_blocker(why, from, row),
             }
         }
     }
 
     /// The best broker for a replica that has to leave `from`, or that is new.
-    fn new_home(&self, row: &PartitionRow, from: Option<usize>) -> Result<usize, Hindrance> {
+    fn choose_destination(&self, row: &PartitionRow, from: Option<usize>) -> Result<usize, MoveBlocker> {
         match row.frozen {
-            Some(Immobility::Offline) => return Err(Hindrance::Offline),
-            Some(Immobility::Reassigning) => return Err(Hindrance::Reassigning),
+            Some(ImmovableReason::Offline) => return Err(MoveBlocker::Offline),
+            Some(ImmovableReason::Reassigning) => return Err(MoveBlocker::Reassigning),
             None => {}
         }
         let layout = &self.layout;
-        self.best_home(row, from, &|to| layout.unmet(row, to).is_none()).map_err(|why| {
-            let incapable = self.best_home(row, from, &|_| true).ok();
-            let named =
-                incapable.and_then(|to| Some(Hindrance::Capability(layout.hosts[to].id, layout.unmet(row, to)?)));
+        self.best_destination(row, from, &|to| layout.unmet_capability(row, to).is_none()).map_err(|why| {
+            let incapable = self.best_destination(row, from, &|_| true).ok();
+            let named = incapable
+                .and_then(|to| Some(MoveBlocker::Capability(layout.hosts[to].id, layout.unmet_capability(row, to)?)));
             named.unwrap_or(why)
         })
     }
 
-    fn best_home(
+    fn best_destination(
         &self,
         row: &PartitionRow,
         from: Option<usize>,
         is_eligible: &dyn Fn(usize) -> bool,
-    ) -> Result<usize, Hindrance> {
+    ) -> Result<usize, MoveBlocker> {
         let layout = &self.layout;
         let others = || self.open.iter().copied().filter(|to| !row.now.contains(to) && is_eligible(*to));
-        let fewest = others().map(|to| layout.in_rack(row, to, from)).min().ok_or(Hindrance::Brokers)?;
-        let keeps_racks = |to: &usize| match from {
-            Some(from) => layout.keeps_racks(row, from, *to),
-            None => layout.in_rack(row, *to, None) == fewest,
+        let fewest = others().map(|to| layout.count_in_rack(row, to, from)).min().ok_or(MoveBlocker::Brokers)?;
+        let satisfies_rack_rule = |to: &usize| match from {
+            Some(from) => layout.satisfies_rack_rule(row, from, *to),
+            None => layout.count_in_rack(row, *to, None) == fewest,
         };
-        others().find(keeps_racks).ok_or(Hindrance::Racks)?;
-        let homes = others().filter(keeps_racks).filter(|to| layout.has_room(row, *to));
-        homes.min_by_key(|to| (layout.in_rack(row, *to, from), self.load(row, *to))).ok_or(Hindrance::Room)
+        others().find(satisfies_rack_rule).ok_or(MoveBlocker::Racks)?;
+        let homes = others().filter(satisfies_rack_rule).filter(|to| layout.has_room(row, *to));
+        homes.min_by_key(|to| (layout.count_in_rack(row, *to, from), self.load(row, *to))).ok_or(MoveBlocker::Room)
     }
 
     /// Returns the sort key that ranks the brokers that could take a replica of this partition.
     fn load(&self, row: &PartitionRow, host: usize) -> (bool, u32, u32) {
         let layout = &self.layout;
-        (row.had.contains(&host), layout.count(Holding::Replica, row.topic, host), layout.total(Holding::Replica, host))
+        (
+            row.had.contains(&host),
+            layout.count(LoadDimension::Replica, row.topic, host),
+            layout.total(LoadDimension::Replica, host),
+        )
     }
 
     /// Moves replicas that share a rack to racks with fewer replicas, as long as such racks exist. `racks` holds one
@@ -180,7 +184,7 @@ impl ReplicaPlanner {
             let layout = &self.layout;
             let row = &self.layout.rows[place];
             let gain = |(from, to): (usize, usize)| {
-                layout.in_rack(row, from, Some(from)).saturating_sub(layout.in_rack(row, to, Some(from)))
+                layout.count_in_rack(row, from, Some(from)).saturating_sub(layout.count_in_rack(row, to, Some(from)))
             };
             let crowded = |from: &&usize| racks.iter().any(|to| gain((**from, *to)) > 0) && self.open.contains(from);
             let moves = row.now.iter().filter(crowded).flat_map(|from| self.open.iter().map(|to| (*from, *to)));
@@ -194,7 +198,7 @@ impl ReplicaPlanner {
     }
 
     /// Moves the largest replicas off a broker that is above its disk limit, until it is below the limit by the margin.
-    fn relieve(&mut self, from: usize) {
+    fn relieve_full_disk(&mut self, from: usize) {
         let host = &self.layout.hosts[from];
         if host.room >= 0 {
             return;
@@ -223,12 +227,12 @@ impl ReplicaPlanner {
             }
         }
         if room < 0 {
-            staying.into_iter().for_each(|row| self.hinder(Hindrance::Room, Some(from), row));
+            staying.into_iter().for_each(|row| self.record_blocker(MoveBlocker::Room, Some(from), row));
         }
     }
 
     /// Evens out each topic and then the totals, starting with the replicas that are moving anyway.
-    fn equalize(&mut self, what: Holding, reaches: &[EqualizerScope], balance: bool) {
+    fn equalize(&mut self, what: LoadDimension, reaches: &[EqualizerScope], balance: bool) {
         for (topic, reach) in reaches.iter().enumerate() {
             equalize(&mut self.layout, what, Some(topic), EqualizerScope::Moving);
             if *reach == EqualizerScope::All {
@@ -251,10 +255,10 @@ impl ReplicaPlanner {
         }
     }
 
-    fn hinder(&mut self, why: Hindrance, host: Option<usize>, row: usize) {
+    fn record_blocker(&mut self, why: MoveBlocker, host: Option<usize>, row: usize) {
         let row = &self.layout.rows[row];
         let partition = TopicIdPartition { topic: self.layout.topics[row.topic].0.id, partition: row.index };
-        let partitions = self.plan.hindered.entry((why, host.map(|host| self.layout.hosts[host].id))).or_default();
+        let partitions = self.plan.blocked_moves.entry((why, host.map(|host| self.layout.hosts[host].id))).or_default();
         if partitions.last() != Some(&partition) {
             partitions.push(partition);
         }
@@ -268,7 +272,7 @@ impl ReplicaPlanner {
         } else if sabotage::on(sabotage::MovedBack) {
             let back = rows().find_map(|(place, row)| {
                 let to = *row.had.iter().find(|host| !row.now.contains(host) && self.open.contains(host))?;
-                Some((place, *row.now.iter().find(|from| self.layout.keeps_racks(row, **from, to))?, to))
+                Some((place, *row.now.iter().find(|from| self.layout.satisfies_rack_rule(row, **from, to))?, to))
             });
             back.into_iter().for_each(|(row, from, to)| self.layout.move_replica(row, Some(from), to));
         }
@@ -281,7 +285,7 @@ impl ReplicaPlanner {
         let mut turns = vec![[0_usize; 2]; hosts.len()];
         let mut moves = Vec::new();
         for row in rows {
-            let arrival = row.arrivals().next();
+            let arrival = row.added_brokers().next();
             // The order of the followers is irrelevant.
             if arrival.is_none() && row.now.first() == row.before.first() {
                 continue;
@@ -304,7 +308,7 @@ impl ReplicaPlanner {
         self.plan.moves = moves.into_iter().map(|(_, planned)| planned).collect();
         for (place, host) in hosts.iter().enumerate() {
             let total = |what| self.layout.total(what, place) as usize;
-            self.plan.outcome.insert(host.id, (total(Holding::Replica), total(Holding::Leadership)));
+            self.plan.outcome.insert(host.id, (total(LoadDimension::Replica), total(LoadDimension::Leadership)));
         }
         self.plan.open = self.open.iter().map(|host| hosts[*host].id).collect();
         self.plan

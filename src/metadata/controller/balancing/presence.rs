@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::requests::{Goals, has_replicas};
+use super::requests::{BalanceGoals, has_replicas};
 use ottla_base::ids::BrokerId;
 use ottla_image::ClusterImage;
 use ottla_image::balancing::{BalancerNote, parse_brokers};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum BrokerPresence {
+enum BrokerLiveness {
     Down { since: Instant },
     CatchingUp { since: Instant },
     InSync,
@@ -23,32 +23,32 @@ enum BrokerPresence {
 
 /// The availability of the brokers, as observed by one controller.
 #[derive(Clone, Default, Debug)]
-pub struct Presences {
+pub struct LivenessTracker {
     /// Each broker's state, with the broker epoch that it applies to.
-    brokers: BTreeMap<BrokerId, (i64, BrokerPresence)>,
+    brokers: BTreeMap<BrokerId, (i64, BrokerLiveness)>,
     /// When a broker last joined, left or caught up.
     changed: Option<Instant>,
     /// The brokers that have not rejoined all their ISRs since they started, because some partitions had no leader.
     returning: BTreeSet<BrokerId>,
 }
 
-impl Presences {
+impl LivenessTracker {
     /// Updates the state from a metadata image. Returns true if a broker has caught up as of this image.
     pub fn observe(&mut self, image: &ClusterImage, now: Instant) -> bool {
         let mut brokers = BTreeMap::new();
         let mut has_returned = false;
         for broker in image.brokers.iter() {
             let presence = match (self.brokers.get(&broker.id), image.brokers.is_active(broker.id)) {
-                (Some((_, down @ BrokerPresence::Down { .. })), false) => *down,
-                (_, false) => BrokerPresence::Down { since: now },
-                (Some((epoch, up @ (BrokerPresence::CatchingUp { .. } | BrokerPresence::InSync))), true)
+                (Some((_, down @ BrokerLiveness::Down { .. })), false) => *down,
+                (_, false) => BrokerLiveness::Down { since: now },
+                (Some((epoch, up @ (BrokerLiveness::CatchingUp { .. } | BrokerLiveness::InSync))), true)
                     if *epoch == broker.epoch =>
                 {
                     *up
                 }
-                (_, true) => BrokerPresence::CatchingUp { since: now },
+                (_, true) => BrokerLiveness::CatchingUp { since: now },
             };
-            self.returning.extend(matches!(presence, BrokerPresence::CatchingUp { .. }).then_some(broker.id));
+            self.returning.extend(matches!(presence, BrokerLiveness::CatchingUp { .. }).then_some(broker.id));
             brokers.insert(broker.id, (broker.epoch, presence));
         }
         self.returning.retain(|id| image.brokers.is_active(*id));
@@ -56,8 +56,8 @@ impl Presences {
             let waiting = behind(image, false);
             let behind = behind(image, true);
             for (id, (_, presence)) in brokers.iter_mut().filter(|(id, _)| !behind.contains(id)) {
-                if matches!(presence, BrokerPresence::CatchingUp { .. }) {
-                    *presence = BrokerPresence::InSync;
+                if matches!(presence, BrokerLiveness::CatchingUp { .. }) {
+                    *presence = BrokerLiveness::InSync;
                     has_returned = true;
                 }
                 has_returned |= !waiting.contains(id) && self.returning.remove(id);
@@ -74,27 +74,27 @@ impl Presences {
     pub fn gone(&self, image: &ClusterImage, after: Duration, now: Instant) -> BTreeSet<BrokerId> {
         let noted: Vec<BrokerId> = parse_brokers(&BalancerNote::Gone.of(image).unwrap_or_default()).collect();
         let is_gone = |id: &BrokerId| match self.brokers.get(id) {
-            Some((_, BrokerPresence::Down { since })) => noted.contains(id) || now.duration_since(*since) >= after,
+            Some((_, BrokerLiveness::Down { since })) => noted.contains(id) || now.duration_since(*since) >= after,
             _ => false,
         };
         self.brokers.keys().copied().filter(is_gone).collect()
     }
 
     /// Returns the time since a broker last joined or left.
-    pub fn steady_for(&self, now: Instant) -> Duration {
+    pub fn stable_for(&self, now: Instant) -> Duration {
         self.changed.map_or(Duration::ZERO, |changed| now.duration_since(changed))
     }
 
     /// Returns a message that describes the broker restart that moves have to wait for, if any. Moves do not wait for
     /// the `excused` brokers.
-    pub fn restart(&self, image: &ClusterImage, goals: &Goals, excused: &[BrokerId]) -> Option<String> {
+    pub fn restart(&self, image: &ClusterImage, goals: &BalanceGoals, excused: &[BrokerId]) -> Option<String> {
         let is_awaited = |id| !goals.draining.contains(id) && !goals.gone.contains(id) && !excused.contains(id);
         self.brokers.iter().filter(|(id, _)| is_awaited(*id)).find_map(|(id, (_, presence))| match presence {
-            BrokerPresence::Down { .. } if has_replicas(image, *id) => Some(format!(
+            BrokerLiveness::Down { .. } if has_replicas(image, *id) => Some(format!(
                 "broker {id} is down; if it is permanently lost, drain it to rebuild its replicas on other brokers"
             )),
-            BrokerPresence::CatchingUp { .. } => Some(format!("broker {id} is catching up after startup")),
-            BrokerPresence::Down { .. } | BrokerPresence::InSync => None,
+            BrokerLiveness::CatchingUp { .. } => Some(format!("broker {id} is catching up after startup")),
+            BrokerLiveness::Down { .. } | BrokerLiveness::InSync => None,
         })
     }
 
@@ -106,12 +106,12 @@ impl Presences {
         catch_up_max: Duration,
         now: Instant,
     ) -> Vec<BrokerId> {
-        let is_stalled = |(id, (_, presence)): &(&BrokerId, &(i64, BrokerPresence))| match *presence {
-            BrokerPresence::CatchingUp { since } => {
+        let is_stalled = |(id, (_, presence)): &(&BrokerId, &(i64, BrokerLiveness))| match *presence {
+            BrokerLiveness::CatchingUp { since } => {
                 full(**id) > Some(since) || now.duration_since(since) >= catch_up_max
             }
-            BrokerPresence::Down { since } => full(**id) > Some(since),
-            BrokerPresence::InSync => false,
+            BrokerLiveness::Down { since } => full(**id) > Some(since),
+            BrokerLiveness::InSync => false,
         };
         self.brokers.iter().filter(is_stalled).map(|(id, _)| *id).collect()
     }

@@ -2,21 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::planner::{Hindrance, MovePlan, PlannedMove, plan};
-use super::requests::{BalancePolicy, Goals, draining, run_factor};
+use super::planner::{MoveBlocker, MovePlan, PlannedMove, plan};
+use super::requests::{BalanceGoals, BalancePolicy, draining, run_factor};
 use super::usage::ClusterUsage;
 use crate::controller::partition_change::without;
 use crate::gate::capabilities::explain_missing;
-use ottla_admin::balancing::{BalancingReport, BrokerBalance, Obstacle, PartitionMove};
+use ottla_admin::balancing::{BalancingReport, BrokerBalance, PartitionMove, ReassignmentBlocker};
 use ottla_base::ids::{BrokerId, TopicId, TopicIdPartition};
 use ottla_image::ClusterImage;
-use ottla_image::balancing::{PartitionNote, own_moves};
+use ottla_image::balancing::{PartitionNote, balancer_moves};
 
 /// The cluster state and the settings that a report is computed from.
 #[derive(Clone, Copy)]
 pub struct ReportInputs<'a> {
     pub image: &'a ClusterImage,
-    pub goals: &'a Goals,
+    pub goals: &'a BalanceGoals,
     pub policy: &'a BalancePolicy,
     pub usage: &'a ClusterUsage,
     /// The brokers that have been down for longer than a restart takes.
@@ -46,7 +46,7 @@ pub fn report(inputs: ReportInputs<'_>, moves_named: usize) -> BalancingReport {
         replicas_left: all().map(PlannedMove::copies).sum(),
         bytes_left: under_way.iter().fold(bytes, |left, (_, copied)| left.saturating_sub(*copied)),
         obstacles: plan
-            .hindered
+            .blocked_moves
             .iter()
             .map(|(key, partitions)| obstacle(image, goals, absent, *key, partitions))
             .collect(),
@@ -64,7 +64,7 @@ fn under_way(image: &ClusterImage, usage: &ClusterUsage) -> Vec<(PlannedMove, u6
         // A completed reassignment is still counted until its leader is elected.
         Some((PlannedMove { topic, index, from, to, bytes }, if partition.is_reassigning() { copied } else { 0 }))
     };
-    own_moves(image).into_iter().filter_map(begun).collect()
+    balancer_moves(image).into_iter().filter_map(begun).collect()
 }
 
 fn partition_move(image: &ClusterImage, planned: &PlannedMove, copied_bytes: u64) -> PartitionMove {
@@ -79,7 +79,7 @@ fn topic_name(image: &ClusterImage, topic: TopicId) -> String {
     image.topics.by_id(topic).map(|topic| topic.name.to_string()).unwrap_or_default()
 }
 
-fn brokers(image: &ClusterImage, goals: &Goals, usage: &ClusterUsage, plan: &MovePlan) -> Vec<BrokerBalance> {
+fn brokers(image: &ClusterImage, goals: &BalanceGoals, usage: &ClusterUsage, plan: &MovePlan) -> Vec<BrokerBalance> {
     let mut held: BTreeMap<BrokerId, (usize, usize)> = BTreeMap::new();
     for partition in image.topics.iter().flat_map(|topic| &topic.partitions) {
         for id in &partition.replicas {
@@ -115,41 +115,41 @@ fn brokers(image: &ClusterImage, goals: &Goals, usage: &ClusterUsage, plan: &Mov
 
 fn obstacle(
     image: &ClusterImage,
-    goals: &Goals,
+    goals: &BalanceGoals,
     absent: &BTreeSet<BrokerId>,
-    (why, broker): (Hindrance, Option<BrokerId>),
+    (why, broker): (MoveBlocker, Option<BrokerId>),
     partitions: &[TopicIdPartition],
-) -> Obstacle {
+) -> ReassignmentBlocker {
     let percent = goals.disk_percent_max;
     let (kind, text) = match why {
-        Hindrance::Brokers => (
+        MoveBlocker::Brokers => (
             "brokers",
             "There are too few brokers: every eligible broker already has a replica. Add a broker or lower the \
              replication factor."
                 .to_owned(),
         ),
-        Hindrance::Capability(id, capability) => ("capability", explain_missing(image, id, capability)),
-        Hindrance::Racks => (
+        MoveBlocker::Capability(id, capability) => ("capability", explain_missing(image, id, capability)),
+        MoveBlocker::Racks => (
             "racks",
             "Moving the replicas would leave a partition on fewer racks, or spread it unevenly across racks. Add a \
              broker to the rack that the replicas are leaving, or to a new rack. Alternatively, reassign the \
              partitions manually."
                 .to_owned(),
         ),
-        Hindrance::Room => (
+        MoveBlocker::Room => (
             "room",
             format!(
                 "No eligible broker can take the replicas and stay below {percent}% disk usage. Add a broker or disk \
                  space, reduce retention, or raise ottla.balance.disk.percent.max."
             ),
         ),
-        Hindrance::Offline => (
+        MoveBlocker::Offline => (
             "offline",
             "The replicas cannot be moved: their partitions have no leader to copy from. Start a broker that hosts an \
              in-sync replica. If you can accept data loss, run an unclean leader election instead."
                 .to_owned(),
         ),
-        Hindrance::Reassigning => {
+        MoveBlocker::Reassigning => {
             ("reassigning", "The partitions cannot be moved until their manual reassignment completes.".to_owned())
         }
     };
@@ -159,16 +159,16 @@ fn obstacle(
         let mut may_lead = partition.into_iter().flat_map(|it| it.isr.iter().chain(&it.elr).chain(&it.last_known_elr));
         may_lead.any(|id| is_coming(id) && !absent.contains(id))
     };
-    Obstacle {
+    ReassignmentBlocker {
         kind: kind.to_owned(),
         broker: broker.map(|id| id.0),
         partitions: partitions.len(),
         example: partitions.first().map(|id| (topic_name(image, id.topic), id.partition)),
         text,
         is_passing: match why {
-            Hindrance::Reassigning => true,
-            Hindrance::Offline => partitions.iter().all(waits_for_restart),
-            Hindrance::Brokers | Hindrance::Capability(..) | Hindrance::Racks | Hindrance::Room => false,
+            MoveBlocker::Reassigning => true,
+            MoveBlocker::Offline => partitions.iter().all(waits_for_restart),
+            MoveBlocker::Brokers | MoveBlocker::Capability(..) | MoveBlocker::Racks | MoveBlocker::Room => false,
         },
     }
 }

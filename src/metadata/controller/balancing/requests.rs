@@ -24,7 +24,7 @@ pub struct BalancePolicy {
 
 /// The goals that a plan must achieve.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Goals {
+pub struct BalanceGoals {
     pub draining: BTreeSet<BrokerId>,
     /// Registered brokers that have been down for too long.
     pub gone: BTreeSet<BrokerId>,
@@ -37,10 +37,10 @@ pub struct Goals {
     pub remembers: bool,
 }
 
-impl Goals {
-    pub fn of(image: &ClusterImage, policy: &BalancePolicy, gone: BTreeSet<BrokerId>) -> Goals {
+impl BalanceGoals {
+    pub fn of(image: &ClusterImage, policy: &BalancePolicy, gone: BTreeSet<BrokerId>) -> BalanceGoals {
         let run = run_factor(image);
-        Goals {
+        BalanceGoals {
             draining: draining(image),
             gone,
             balance: policy.is_continuous || run.is_some(),
@@ -71,7 +71,7 @@ impl Goals {
 
     /// True if the requests in `image` are still those that these goals were made from.
     pub fn fits(&self, image: &ClusterImage, policy: &BalancePolicy) -> bool {
-        *self == Goals::of(image, policy, self.gone.clone())
+        *self == BalanceGoals::of(image, policy, self.gone.clone())
             && BalancerNote::Members.of(image) == Some(join_brokers(&self.members(image)))
     }
 }
@@ -136,9 +136,9 @@ pub fn on_settings(
 pub fn on_reassignment(round: &mut Round, topic: TopicId, index: PartitionIndex, is_cancel: bool) {
     let image = round.image();
     let mut records = Vec::new();
-    let was_own = notes::is_own_move(image, topic, index);
+    let was_own = notes::is_balancer_move(image, topic, index);
     if was_own {
-        records.push(notes::own_move_record(topic, index, None));
+        records.push(notes::balancer_move_record(topic, index, None));
     }
     if was_own && is_cancel {
         records.extend(BalancerNote::Paused.change(image, Some(String::new())));

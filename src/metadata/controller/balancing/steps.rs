@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use super::planner::PlannedMove;
-use super::requests::{BalancePolicy, Goals, end_drains, end_run, pin};
+use super::requests::{BalanceGoals, BalancePolicy, end_drains, end_run, pin};
 use crate::controller::partition_change::{Election, Plan, without};
 use crate::controller::reassignments::{cancel, move_to};
 use crate::controller::round::{ControllerRequest, Round};
@@ -17,15 +17,16 @@ use ottla_base::ids::{BrokerId, PartitionIndex, TopicId};
 use ottla_base::sabotage;
 use ottla_image::ClusterImage;
 use ottla_image::balancing::{
-    BalancerNote, MoveReason, PartitionNote, is_own_move, join_brokers, own_move_record, own_moves, parse_brokers,
+    BalancerNote, MoveReason, PartitionNote, balancer_move_record, balancer_moves, is_balancer_move, join_brokers,
+    parse_brokers,
 };
 
 /// The maximum number of partition notes that one request deletes.
-const FORGOTTEN_MAX: usize = 5000;
+const NOTE_DELETIONS_MAX: usize = 5000;
 
 /// Ends the moves that are complete or no longer wanted, and updates the balancer's notes.
-pub struct KeepNotes {
-    pub goals: Goals,
+pub struct ReconcileMoves {
+    pub goals: BalanceGoals,
     pub policy: BalancePolicy,
     /// The brokers to which nothing more may be copied.
     pub overfull: Vec<BrokerId>,
@@ -33,19 +34,19 @@ pub struct KeepNotes {
     pub absent: BTreeSet<BrokerId>,
     pub is_pause_over: bool,
     /// True if nothing has moved for so long that a replica may return to a broker that it has left.
-    pub forgets: bool,
+    pub clears_history: bool,
 }
 
-impl ControllerRequest for KeepNotes {
+impl ControllerRequest for ReconcileMoves {
     /// False if the user requests have changed or more notes remain to be deleted. The caller should then retry.
     type Answer = bool;
 
     fn decide(self, round: &mut Round) -> bool {
         let goals = &self.goals;
-        if *goals != Goals::of(round.image(), &self.policy, goals.gone.clone()) {
+        if *goals != BalanceGoals::of(round.image(), &self.policy, goals.gone.clone()) {
             return false;
         }
-        for (topic, index, reason) in own_moves(round.image()) {
+        for (topic, index, reason) in balancer_moves(round.image()) {
             end_move(round, &self, topic, index, reason);
         }
         let image = round.image();
@@ -54,13 +55,13 @@ impl ControllerRequest for KeepNotes {
         records.extend(BalancerNote::Paused.change(image, None).filter(|_| self.is_pause_over));
         records.extend(end_drains(image));
         round.accept(records);
-        keep_pins(round, goals.balance) && keep_members(round, goals, self.forgets)
+        reconcile_pins(round, goals.balance) && reconcile_members(round, goals, self.clears_history)
     }
 }
 
 /// Starts the next reassignment of each of these moves.
 pub struct StartMoves {
-    pub goals: Goals,
+    pub goals: BalanceGoals,
     pub policy: BalancePolicy,
     /// The brokers that the plan relies on.
     pub open: Vec<BrokerId>,
@@ -83,7 +84,7 @@ impl ControllerRequest for StartMoves {
 
 /// Ends the balancing run, which has nothing left to move.
 pub struct EndRun {
-    pub goals: Goals,
+    pub goals: BalanceGoals,
     pub policy: BalancePolicy,
 }
 
@@ -100,7 +101,7 @@ impl ControllerRequest for EndRun {
 
 /// Cancels a move whose reason no longer applies, whose new broker cannot take the replica, or that has no replica left
 /// to copy from. When a move ends, the preferred replica is elected leader.
-fn end_move(round: &mut Round, requested: &KeepNotes, topic: TopicId, index: PartitionIndex, reason: MoveReason) {
+fn end_move(round: &mut Round, requested: &ReconcileMoves, topic: TopicId, index: PartitionIndex, reason: MoveReason) {
     let image = round.image();
     let goals = &requested.goals;
     let mut change = None;
@@ -129,12 +130,12 @@ fn end_move(round: &mut Round, requested: &KeepNotes, topic: TopicId, index: Par
         }
         change = plan.decide(&image.brokers);
     }
-    round.accept(change.into_iter().chain([own_move_record(topic, index, None)]).collect());
+    round.accept(change.into_iter().chain([balancer_move_record(topic, index, None)]).collect());
 }
 
 /// Keeps pins only while balancing is enabled. When balancing starts, the partitions that users are reassigning are
 /// pinned.
-fn keep_pins(round: &mut Round, is_on: bool) -> bool {
+fn reconcile_pins(round: &mut Round, is_on: bool) -> bool {
     if is_on && BalancerNote::On.of(round.image()).is_some() {
         return true;
     }
@@ -147,7 +148,7 @@ fn keep_pins(round: &mut Round, is_on: bool) -> bool {
         let mut records = Vec::new();
         for topic in image.topics.iter() {
             let moving = (0..).zip(&topic.partitions).filter(|(_, partition)| partition.is_reassigning());
-            let of_users = moving.filter(|(index, _)| !is_own_move(image, topic.id, *index));
+            let of_users = moving.filter(|(index, _)| !is_balancer_move(image, topic.id, *index));
             records.extend(of_users.filter_map(|(index, _)| pin(image, topic.id, index)));
         }
         records.extend(BalancerNote::On.change(image, Some(String::new())));
@@ -157,9 +158,9 @@ fn keep_pins(round: &mut Round, is_on: bool) -> bool {
 }
 
 /// Keeps the history of replica locations only as long as the same set of brokers accepts replicas.
-fn keep_members(round: &mut Round, goals: &Goals, forgets: bool) -> bool {
+fn reconcile_members(round: &mut Round, goals: &BalanceGoals, clears_history: bool) -> bool {
     let members = (!goals.is_empty()).then(|| join_brokers(&goals.members(round.image())));
-    if !forgets && (members.is_none() || members == BalancerNote::Members.of(round.image())) {
+    if !clears_history && (members.is_none() || members == BalancerNote::Members.of(round.image())) {
         return true;
     }
     let topics = round.image().topics.clone();
@@ -171,15 +172,15 @@ fn keep_members(round: &mut Round, goals: &Goals, forgets: bool) -> bool {
 
 /// Deletes `note` from the partitions of the topics that `is_meant` selects. Returns false if more remain.
 fn forget(round: &mut Round, note: PartitionNote, is_meant: impl Fn(TopicId) -> bool) -> bool {
-    let meant = note.all(round.image()).filter(|(topic, _, _)| is_meant(*topic)).take(FORGOTTEN_MAX);
+    let meant = note.all(round.image()).filter(|(topic, _, _)| is_meant(*topic)).take(NOTE_DELETIONS_MAX);
     let records: Vec<_> = meant.map(|(topic, index, _)| note.record(topic, index, None)).collect();
-    let is_done = records.len() < FORGOTTEN_MAX;
+    let is_done = records.len() < NOTE_DELETIONS_MAX;
     round.accept(records);
     is_done
 }
 
 /// Starts the next reassignment of a move, and returns the rest. `None` if its partition has changed.
-fn start(round: &mut Round, goals: &Goals, planned: PlannedMove) -> Option<PlannedMove> {
+fn start(round: &mut Round, goals: &BalanceGoals, planned: PlannedMove) -> Option<PlannedMove> {
     let image = round.image();
     let PlannedMove { topic, index, .. } = &planned;
     let mut plan = round.plan(*topic, *index).ok()?;
@@ -202,7 +203,7 @@ fn start(round: &mut Round, goals: &Goals, planned: PlannedMove) -> Option<Plann
         let mut had = had.map_or_else(|| planned.from.clone(), |text| parse_brokers(&text).collect());
         had.extend(without(&[&planned.from[..], &plan.adding].concat(), &had));
         records.push(PartitionNote::Had.record(*topic, *index, Some(join_brokers(&had))));
-        records.push(own_move_record(*topic, *index, Some(reason(image, goals, &plan))));
+        records.push(balancer_move_record(*topic, *index, Some(reason(image, goals, &plan))));
     }
     if sabotage::on(sabotage::RemovedBeforeAdded) && plan.isr.len() > 1 {
         plan.isr = without(&plan.isr, &plan.removing);
@@ -215,10 +216,10 @@ fn start(round: &mut Round, goals: &Goals, planned: PlannedMove) -> Option<Plann
 /// False if a broker that gets a replica lacks a capability: it or the topic may have changed since the plan was made.
 fn are_capable(image: &ClusterImage, plan: &Plan<'_>) -> bool {
     let required = ReplicaRequirements::of_moves(image, plan.topic, &plan.before.replicas);
-    plan.adding.iter().all(|id| required.unmet(image, *id).is_none())
+    plan.adding.iter().all(|id| required.unmet_capability(image, *id).is_none())
 }
 
-fn reason(image: &ClusterImage, goals: &Goals, plan: &Plan<'_>) -> MoveReason {
+fn reason(image: &ClusterImage, goals: &BalanceGoals, plan: &Plan<'_>) -> MoveReason {
     match plan.removing.iter().any(|id| goals.is_leaving(image, *id)) {
         true => MoveReason::Evacuation,
         false if goals.balance => MoveReason::Balancing,

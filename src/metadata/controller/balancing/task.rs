@@ -11,21 +11,21 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::planner::{MovePlan, PlannedMove, plan};
-use super::requests::{BalancePolicy, Goals, run_factor};
-use super::state::{BalancerSight, CANCEL_PAUSE};
-use super::steps::{EndRun, KeepNotes, StartMoves};
+use super::requests::{BalanceGoals, BalancePolicy, run_factor};
+use super::state::{BalancerObservations, CANCEL_PAUSE};
+use super::steps::{EndRun, ReconcileMoves, StartMoves};
 use super::usage::ClusterUsage;
 use crate::controller::partition_change::without;
 use crate::controller::tasks::ControllerTasks;
 use ottla_base::error::ApiError;
 use ottla_base::ids::BrokerId;
 use ottla_image::ClusterImage;
-use ottla_image::balancing::{BalancerNote, is_own_move, own_moves};
+use ottla_image::balancing::{BalancerNote, balancer_moves, is_balancer_move};
 
 /// The maximum interval between two checks of a cluster with several brokers.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The history of replica locations is discarded when nothing has moved for this long.
-const MEMORY: Duration = Duration::from_secs(3600);
+const HISTORY_RETENTION: Duration = Duration::from_secs(3600);
 /// A plan is recomputed at this age, because disks fill up in the meantime.
 const PLAN_AGE_MAX: Duration = Duration::from_secs(60);
 /// The maximum number of preferred leader changes in one request.
@@ -46,16 +46,16 @@ pub async fn run(tasks: ControllerTasks) {
             }
             // A check may iterate over all partitions.
             tasks.env().sleep(Duration::from_millis(20 + image.topics.partition_count() as u64 / 500)).await;
-            let pause = if image.brokers.len() > 1 { LOOK_INTERVAL } else { MEMORY };
+            let pause = if image.brokers.len() > 1 { CHECK_INTERVAL } else { HISTORY_RETENTION };
             tasks.env().timeout(pause, images.changed()).await;
         }
-        *tasks.balancer.seen.lock() = BalancerSight::default();
+        *tasks.balancer.seen.lock() = BalancerObservations::default();
     }
 }
 
 /// The remaining moves of a plan.
 struct MoveQueue {
-    goals: Goals,
+    goals: BalanceGoals,
     members: Vec<BrokerId>,
     open: Vec<BrokerId>,
     moves: VecDeque<PlannedMove>,
@@ -77,28 +77,28 @@ impl ReplicaBalancer<'_> {
     async fn look(&mut self, image: &Arc<ClusterImage>) -> Result<(), ApiError> {
         let tasks = self.tasks;
         let now = self.tasks.env().now();
-        let has_returned = tasks.balancer.seen.lock().presences.observe(image, now);
+        let has_returned = tasks.balancer.seen.lock().liveness.observe(image, now);
         if has_returned && tasks.settings.rebalance_interval.is_some() {
             tasks.elect_preferred_leaders().await;
         }
         let Some(policy) = tasks.balancer.policy.get().map(|policy| policy()) else { return Ok(()) };
         let seen = tasks.balancer.seen.lock().clone();
-        let goals = Goals::of(image, &policy, seen.presences.gone(image, policy.gone_after, now));
-        if goals.is_empty() && BalancerNote::Members.of(image).is_none() && !has_open_notes(image) {
+        let goals = BalanceGoals::of(image, &policy, seen.liveness.gone(image, policy.gone_after, now));
+        if goals.is_empty() && BalancerNote::Members.of(image).is_none() && !has_stale_notes(image) {
             return Ok(());
         }
         self.paused = BalancerNote::Paused.of(image).map(|_| self.paused.unwrap_or(now));
-        if !own_moves(image).is_empty() {
+        if !balancer_moves(image).is_empty() {
             self.last_move = now;
         }
         let is_pause_over = self.paused.is_some_and(|since| now.duration_since(since) >= CANCEL_PAUSE);
-        let forgets = now.duration_since(self.last_move) >= MEMORY;
+        let clears_history = now.duration_since(self.last_move) >= HISTORY_RETENTION;
         let is_new_request = !goals.fits(image, &policy);
         let overfull = seen.usage.overfull(policy.disk_percent_max);
         let absent = seen.absent(image, &policy, now);
-        let keep = KeepNotes { goals: goals.clone(), policy, overfull, absent, is_pause_over, forgets };
+        let keep = ReconcileMoves { goals: goals.clone(), policy, overfull, absent, is_pause_over, clears_history };
         let are_kept = tasks.requests.request(keep).await?;
-        if forgets && are_kept {
+        if clears_history && are_kept {
             self.last_move = now;
         }
         let before = image;
@@ -121,7 +121,7 @@ impl ReplicaBalancer<'_> {
         Ok(())
     }
 
-    async fn plan(&self, image: &Arc<ClusterImage>, goals: Goals, usage: ClusterUsage) -> MoveQueue {
+    async fn plan(&self, image: &Arc<ClusterImage>, goals: BalanceGoals, usage: ClusterUsage) -> MoveQueue {
         let of_image = image.clone();
         let of_goals = goals.clone();
         let MovePlan { moves, open, .. } = self.tasks.env().blocking(move || plan(&of_image, &of_goals, &usage)).await;
@@ -144,7 +144,7 @@ impl ReplicaBalancer<'_> {
     ) -> Result<Option<MoveQueue>, ApiError> {
         let requests = &self.tasks.requests;
         let goals = queue.goals.clone();
-        let under_way = own_moves(image).len();
+        let under_way = balancer_moves(image).len();
         if queue.moves.is_empty() && under_way == 0 && run_factor(image).is_some() {
             if requests.request(EndRun { goals, policy }).await? {
                 self.tasks.elect_preferred_leaders().await;
@@ -165,8 +165,8 @@ impl ReplicaBalancer<'_> {
 }
 
 impl MoveQueue {
-    fn is_current(&self, image: &ClusterImage, goals: &Goals, now: Instant) -> bool {
-        let is_done = self.moves.is_empty() && own_moves(image).is_empty();
+    fn is_current(&self, image: &ClusterImage, goals: &BalanceGoals, now: Instant) -> bool {
+        let is_done = self.moves.is_empty() && balancer_moves(image).is_empty();
         // A run ends only when a freshly computed plan is empty.
         let must_confirm = is_done && (self.has_started || run_factor(image).is_some());
         let at_rest = Duration::from_secs(2 + image.topics.partition_count() as u64 / 2000);
@@ -186,7 +186,7 @@ impl MoveQueue {
         let mut copies = 0;
         while let Some(planned) = self.moves.pop_front() {
             let does_copy = planned.copies() > 0;
-            if is_own_move(image, planned.topic, planned.index) {
+            if is_balancer_move(image, planned.topic, planned.index) {
                 waiting.push(planned);
             } else if (does_copy && copies == copies_max) || next.len() - copies == REORDERS_MAX {
                 waiting.push(planned);
@@ -203,13 +203,13 @@ impl MoveQueue {
 
 /// True if one of the moves noted in `before` is no longer in progress in `after`.
 pub(super) fn has_move_ended(before: &ClusterImage, after: &ClusterImage) -> bool {
-    own_moves(before).into_iter().any(|(topic, index, _)| {
+    balancer_moves(before).into_iter().any(|(topic, index, _)| {
         !after.topics.by_id(topic).and_then(|it| it.partition(index)).is_some_and(|it| it.is_reassigning())
     })
 }
 
-/// True if finished work has left notes that [`KeepNotes`] deletes immediately.
-fn has_open_notes(image: &ClusterImage) -> bool {
+/// True if finished work has left notes that [`ReconcileMoves`] deletes immediately.
+fn has_stale_notes(image: &ClusterImage) -> bool {
     let notes = [BalancerNote::On, BalancerNote::Paused, BalancerNote::Gone];
-    notes.iter().any(|note| note.of(image).is_some()) || !own_moves(image).is_empty()
+    notes.iter().any(|note| note.of(image).is_some()) || !balancer_moves(image).is_empty()
 }

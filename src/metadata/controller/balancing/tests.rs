@@ -7,21 +7,21 @@ use std::time::Duration;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-use super::planner::{Hindrance, MovePlan, PlannedMove, plan};
-use super::presence::Presences;
-use super::requests::{BalancePolicy, Goals, run_factor};
-use super::steps::{EndRun, KeepNotes, StartMoves};
+use super::planner::{MoveBlocker, MovePlan, PlannedMove, plan};
+use super::presence::LivenessTracker;
+use super::requests::{BalanceGoals, BalancePolicy, run_factor};
+use super::steps::{EndRun, ReconcileMoves, StartMoves};
 use super::task::has_move_ended;
 use super::usage::{BrokerUsage, ClusterUsage};
 use crate::controller::placement::place_in;
 use crate::controller::reassignments::{ReassignPartitions, Reassignment};
 use crate::controller::round::{ControllerRequest, Round};
-use crate::controller::rules::Rules;
+use crate::controller::rules::ControllerRules;
 use crate::controller::settings::{AlterConfigs, Alteration, SettingAlteration, SettingChange};
 use ottla_admin::balancing::{BALANCE_ONCE, BALANCE_ONCE_FACTOR, DRAIN_BROKERS};
 use ottla_base::env::Env;
 use ottla_base::ids::{BrokerId, KafkaUuid, TopicId};
-use ottla_image::balancing::{BalancerNote, own_moves};
+use ottla_image::balancing::{BalancerNote, balancer_moves};
 use ottla_image::brokers::{Broker, BrokerChange};
 use ottla_image::partitions::PartitionChange;
 use ottla_image::{ClusterImage, MetadataRecord, PartitionRegistration, ResourceKind};
@@ -91,7 +91,7 @@ impl MadeUpCluster {
     }
 
     fn decide<R: ControllerRequest>(&mut self, request: R) -> R::Answer {
-        let mut round = Round::new(self.image.clone(), Rules::plain());
+        let mut round = Round::new(self.image.clone(), ControllerRules::plain());
         let response = request.decide(&mut round);
         self.image = round.image().clone();
         response
@@ -118,18 +118,18 @@ impl MadeUpCluster {
         self.image.absorb(&[MetadataRecord::PartitionChange { topic: KafkaUuid(1000), index, change }]);
     }
 
-    fn goals(&self) -> Goals {
-        Goals::of(&self.image, &POLICY, BTreeSet::new())
+    fn goals(&self) -> BalanceGoals {
+        BalanceGoals::of(&self.image, &POLICY, BTreeSet::new())
     }
 
     fn keep_notes(&mut self) {
-        assert!(self.decide(KeepNotes {
+        assert!(self.decide(ReconcileMoves {
             goals: self.goals(),
             policy: POLICY,
             overfull: vec![],
             absent: self.image.brokers.iter().filter(|it| it.fenced).map(|it| it.id).collect(),
             is_pause_over: false,
-            forgets: false
+            clears_history: false
         }));
     }
 
@@ -152,7 +152,7 @@ impl MadeUpCluster {
 
     /// The same for the partitions with these indexes, before the balancer has noticed it.
     fn catch_up_where(&mut self, is_meant: impl Fn(i32) -> bool) {
-        let mut round = Round::new(self.image.clone(), Rules::plain());
+        let mut round = Round::new(self.image.clone(), ControllerRules::plain());
         let moving = self.partitions().into_iter().filter(|((_, index), it)| it.is_reassigning() && is_meant(*index));
         for ((topic, index), _) in moving {
             let mut plan = round.plan(topic, index).unwrap();
@@ -214,8 +214,8 @@ impl MadeUpCluster {
         self.partitions().values().map(word).collect::<Vec<_>>().join(" ")
     }
 
-    fn hindrances(&self) -> Vec<Hindrance> {
-        self.plan().hindered.keys().map(|(why, _)| *why).collect()
+    fn hindrances(&self) -> Vec<MoveBlocker> {
+        self.plan().blocked_moves.keys().map(|(why, _)| *why).collect()
     }
 }
 
@@ -246,17 +246,17 @@ fn a_replica_leaves_the_only_other_rack_to_the_one_that_needs_it() {
 fn a_drain_that_is_stuck_says_why_and_moves_the_leaders() {
     let mut few = MadeUpCluster::with("---").topic("312");
     few.set_config(DRAIN_BROKERS, "3");
-    assert_eq!((few.run(1), few.replicas().as_str(), few.hindrances()), (0, "132", vec![Hindrance::Brokers]));
+    assert_eq!((few.run(1), few.replicas().as_str(), few.hindrances()), (0, "132", vec![MoveBlocker::Brokers]));
     few.add_brokers("-");
     few.keep_notes();
     assert_eq!((few.run(1), few.replicas().as_str(), few.hindrances()), (1, "142", vec![]));
     let mut racks = MadeUpCluster::with("abca").topic("123");
     racks.set_config(DRAIN_BROKERS, "3");
-    assert_eq!(racks.hindrances(), [Hindrance::Racks]);
+    assert_eq!(racks.hindrances(), [MoveBlocker::Racks]);
     let mut room = MadeUpCluster::with("--").topic("1 2 2");
     room.measure(&[100, 100], &[50, 30, 30]);
     room.set_config(DRAIN_BROKERS, "2");
-    assert_eq!((room.plan().moves.len(), room.hindrances()), (1, vec![Hindrance::Room]), "one of the two fits");
+    assert_eq!((room.plan().moves.len(), room.hindrances()), (1, vec![MoveBlocker::Room]), "one of the two fits");
 }
 
 #[test]
@@ -295,7 +295,7 @@ fn users_keep_their_reassignments_and_may_cancel_the_others() {
     cluster.reassign(2, None);
     cluster.keep_notes();
     assert_eq!((cluster.replicas().as_str(), run_factor(&cluster.image)), ("2 2 2 2", None), "the run has ended");
-    assert!(BalancerNote::Paused.of(&cluster.image).is_some() && own_moves(&cluster.image).is_empty());
+    assert!(BalancerNote::Paused.of(&cluster.image).is_some() && balancer_moves(&cluster.image).is_empty());
     cluster.set_config(BALANCE_ONCE, "true");
     assert_eq!(cluster.plan().moves[0].index, 0, "a new run has no pins");
 }
@@ -303,7 +303,7 @@ fn users_keep_their_reassignments_and_may_cancel_the_others() {
 #[test]
 fn moves_wait_for_a_broker_until_it_is_gone() {
     let mut cluster = MadeUpCluster::with("----").topic("12 12");
-    let mut presences = Presences::default();
+    let mut presences = LivenessTracker::default();
     let start = Env::real().now();
     assert!(presences.observe(&cluster.image, start) && !presences.observe(&cluster.image, start));
     cluster.set_config(BALANCE_ONCE, "true");
@@ -313,7 +313,7 @@ fn moves_wait_for_a_broker_until_it_is_gone() {
     assert_eq!(cluster.start(1), None);
     let gone = |after| presences.gone(&cluster.image, POLICY.gone_after, start + Duration::from_secs(after));
     assert_eq!((gone(59), gone(60)), ([].into(), [BrokerId(2)].into()));
-    let goals = Goals::of(&cluster.image, &POLICY, gone(60));
+    let goals = BalanceGoals::of(&cluster.image, &POLICY, gone(60));
     assert_eq!(plan(&cluster.image, &goals, &cluster.usage).outcome[&BrokerId(2)], (0, 0));
     cluster.fence(2, false);
     assert!(presences.observe(&cluster.image, start), "its leaderships return");
@@ -331,7 +331,7 @@ fn the_end_of_a_move_is_noticed_while_another_is_in_progress() {
     assert!(has_move_ended(&started, &cluster.image), "before its note is deleted");
     cluster.keep_notes();
     assert!(has_move_ended(&started, &cluster.image), "after its note is deleted");
-    assert_eq!(own_moves(&cluster.image).len(), 1);
+    assert_eq!(balancer_moves(&cluster.image).len(), 1);
     assert!(!has_move_ended(&cluster.image, &cluster.image), "an end counts once");
 }
 
@@ -343,7 +343,7 @@ fn a_move_without_a_source_gives_up_its_place() {
     cluster.fence(3, true);
     cluster.change(0, PartitionChange { leader: Some(None), ..PartitionChange::default() });
     cluster.keep_notes();
-    assert!(own_moves(&cluster.image).is_empty());
+    assert!(balancer_moves(&cluster.image).is_empty());
     assert_eq!(cluster.partitions().into_values().next().unwrap().replicas, ids("3"));
 }
 
@@ -352,7 +352,7 @@ fn moves_do_not_wait_for_a_broker_that_is_full_or_never_catches_up() {
     let mut cluster = MadeUpCluster::with("---").topic("123");
     cluster.fence(2, true);
     cluster.change(0, PartitionChange { isr: Some(ids("1")), ..PartitionChange::default() });
-    let mut presences = Presences::default();
+    let mut presences = LivenessTracker::default();
     let start = Env::real().now();
     presences.observe(&cluster.image, start);
     let soon = start + Duration::from_secs(1);
@@ -366,7 +366,7 @@ fn moves_do_not_wait_for_a_broker_that_is_full_or_never_catches_up() {
 #[test]
 fn leaderships_return_to_a_broker_that_started_before_the_last_leader() {
     let mut cluster = MadeUpCluster::with("--").topic("12");
-    let mut presences = Presences::default();
+    let mut presences = LivenessTracker::default();
     let now = Env::real().now();
     let steps = [(None, "2", true), (Some(BrokerId(2)), "2", false), (Some(BrokerId(2)), "12", true)];
     for (leader, isr, has_returned) in steps {

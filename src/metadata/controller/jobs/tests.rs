@@ -1,7 +1,7 @@
 //! Tests a job from request to completion, on a synthetic cluster of three brokers.
 
 use super::*;
-use crate::controller::rules::Rules;
+use crate::controller::rules::ControllerRules;
 use ottla_image::brokers::Broker;
 use ottla_image::partitions::PartitionRegistration;
 
@@ -17,7 +17,7 @@ fn cluster() -> ClusterImage {
 }
 
 fn decide(image: &mut ClusterImage, request: JobRequest) -> Result<u32, ErrorCode> {
-    let mut round = Round::new(image.clone(), Rules::plain());
+    let mut round = Round::new(image.clone(), ControllerRules::plain());
     let response = ChangeJobs { request, now_ms: 9 }.decide(&mut round);
     image.absorb(round.records());
     assert_eq!(ClusterImage::decode_snapshot(&image.encode_snapshot()).unwrap().orders, image.orders);

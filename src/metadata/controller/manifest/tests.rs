@@ -2,11 +2,11 @@
 //! remains of them.
 
 use super::*;
-use crate::controller::rules::Rules;
+use crate::controller::rules::ControllerRules;
 use ottla_base::ids::{KafkaUuid, Offset};
 use ottla_image::fields::FieldWriter;
 use ottla_image::tier::{RemoteId, Run};
-use ottla_image::{PartitionRegistration, later_records};
+use ottla_image::{PartitionRegistration, extended_records};
 
 const PARTITION: TopicIdPartition = TopicIdPartition { topic: KafkaUuid(7), partition: 0 };
 const ID: RemoteId = (RemoteKind::Tiered, PARTITION);
@@ -31,7 +31,7 @@ fn round() -> Round {
         MetadataRecord::Partition { topic: PARTITION.topic, index: 0, registration: PartitionRegistration::default() },
     ];
     records.extend(tier.map(MetadataRecord::Tier));
-    Round::new(ClusterImage::default().replay(&records), Rules::plain())
+    Round::new(ClusterImage::default().replay(&records), ControllerRules::plain())
 }
 
 /// An index of the first two runs that takes the packs `taken` from the image.
@@ -72,7 +72,7 @@ fn a_span_survives_a_snapshot_and_ends_when_the_start_passes_it() {
         let image = round.image();
         let mut out = FieldWriter::new();
         let records: Vec<_> =
-            image.records().into_iter().map(ClusterRecord::Base).chain(later_records(image)).collect();
+            image.records().into_iter().map(ClusterRecord::Base).chain(extended_records(image)).collect();
         out.list(records.iter(), |out, record| record.encode(out));
         let decoded = FieldReader::new(&out.into_bytes()).list(RECORD_BYTES_MIN, ClusterRecord::decode).unwrap();
         assert_eq!(replay_records(ClusterImage::default(), &decoded).unwrap().tier, image.tier);
@@ -95,10 +95,10 @@ fn only_a_cluster_that_may_not_write_adopts_records() {
     let start = || MetadataRecord::Tier(TierRecord::Start { id: ID, offset: 10 });
     assert!(adopt(start()).decide(round).is_err());
     let before = TierOwner::default();
-    let standing = TierStanding::Recovered(5);
+    let standing = TierOwnershipState::Recovered(5);
     let after = TierOwner { other: Some(1), ..before };
     ManifestChange::Standing { before, after, standing }.decide(round).unwrap();
-    assert_eq!(TierStanding::of(round.image()), standing);
+    assert_eq!(TierOwnershipState::of(round.image()), standing);
     assert!(first_index(&[1, 2]).decide(round).is_err());
     assert!(adopt(MetadataRecord::Tier(TierRecord::Owner(before))).decide(round).is_err());
     adopt(start()).decide(round).unwrap();

@@ -1,7 +1,7 @@
 //! Tests a sequence of mirror changes on a synthetic cluster of two brokers.
 
 use super::*;
-use crate::controller::rules::Rules;
+use crate::controller::rules::ControllerRules;
 use ottla_base::ids::BrokerId;
 use ottla_base::version::{LATEST_LEVEL, LEVEL_EPOCH_JUMPS, OTTLA_VERSION};
 use ottla_image::ClusterImage;
@@ -27,7 +27,7 @@ impl MirroringCluster {
     }
 
     fn change(&mut self, change: MirrorChange) -> Result<MirrorOutcome, ApiError> {
-        let mut round = Round::new(self.0.clone(), Rules::plain());
+        let mut round = Round::new(self.0.clone(), ControllerRules::plain());
         let response =
             ChangeMirror { mirror: "m".into(), change, fresh_id: KafkaUuid(9000), now_ms: 0 }.decide(&mut round);
         self.0.absorb(round.records());
@@ -43,7 +43,7 @@ impl MirroringCluster {
         self.change(MirrorChange::Promote { ends, is_forced }).is_ok()
     }
 
-    fn fail(&mut self, topic: u128, cure: MirrorCure) {
+    fn fail(&mut self, topic: u128, cure: MirrorRemedy) {
         let failures = [(0, Some(MirrorFailure { cure, at: 7, why: String::new() }))].into();
         self.change(MirrorChange::Fail { topic, failures }).unwrap();
     }
@@ -76,7 +76,7 @@ fn a_copy_has_the_id_of_its_source_and_epochs_above_it() {
 
 #[test]
 fn an_epoch_jumps_in_one_record_once_the_level_is_finalized() {
-    let mut rules = Rules::plain();
+    let mut rules = ControllerRules::plain();
     rules.controller.features.insert(OTTLA_VERSION.into(), (0, LATEST_LEVEL));
     let raised = |level, wanted: &[LeaderEpoch]| {
         let mut image = MirroringCluster::new().0;
@@ -127,13 +127,13 @@ fn a_stop_takes_all_its_topics_or_none() {
     cluster.change(MirrorChange::Order { topics: None, state: MirrorState::Mirroring, is_forced: false }).unwrap();
     cluster.change(MirrorChange::Delete).unwrap();
     assert!(!cluster.note("a").is_closed() && !cluster.note("b").is_closed());
-    assert_eq!(cluster.note("b").stops, [PartitionStop { offset: 7, epoch: 15 }]);
+    assert_eq!(cluster.note("b").stops, [CutoverPoint { offset: 7, epoch: 15 }]);
 }
 
 #[test]
 fn only_force_stops_a_topic_that_has_failed() {
     let mut cluster = MirroringCluster::new();
-    cluster.fail(502, MirrorCure::AcceptLoss);
+    cluster.fail(502, MirrorRemedy::AcceptLoss);
     for is_forced in [false, true] {
         cluster.command_stop(is_forced);
         assert_eq!(cluster.promote(&[("a", &[5, 6]), ("b", &[7])], is_forced), is_forced);
@@ -143,8 +143,8 @@ fn only_force_stops_a_topic_that_has_failed() {
 #[test]
 fn a_recovery_accepts_the_loss_that_was_named_or_copies_anew_under_another_id() {
     let mut cluster = MirroringCluster::new();
-    cluster.fail(501, MirrorCure::AcceptLoss);
-    cluster.fail(502, MirrorCure::CopyAnew);
+    cluster.fail(501, MirrorRemedy::AcceptLoss);
+    cluster.fail(502, MirrorRemedy::CopyAnew);
     let topics = Some(vec!["b".to_owned()]);
     cluster.change(MirrorChange::Order { topics, state: MirrorState::Stopping, is_forced: false }).unwrap();
     cluster.change(MirrorChange::Recover(None)).unwrap();

@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::controller::manifest::ManifestChange;
-use crate::controller::rules::Rules;
+use crate::controller::rules::ControllerRules;
 use ottla_base::ids::KafkaUuid;
 use ottla_image::PartitionRegistration;
 use ottla_image::tier_notes::TierNote::PointMs;
@@ -21,7 +21,7 @@ fn round() -> Round {
         MetadataRecord::Partition { topic: PARTITION.topic, index: 0, registration },
         MetadataRecord::Config { kind: ResourceKind::Topic, name, key, value: Some("true".into()) },
     ];
-    Round::new(ClusterImage::default().replay(&records), Rules::plain())
+    Round::new(ClusterImage::default().replay(&records), ControllerRules::plain())
 }
 
 fn send(round: &mut Round, change: TierChange) -> Result<Vec<bool>, ApiError> {

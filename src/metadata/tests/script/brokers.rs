@@ -6,7 +6,7 @@ use crate::controller::heartbeats::BrokerHeartbeat;
 use crate::controller::isr::AlterPartitions;
 use crate::{
     AlterPartition, AlteredPartition, DirectoryAssignment, Heartbeat, HeartbeatReply, PartitionRegistration,
-    Registration, incarnation_under,
+    Registration, incarnation_for_lock,
 };
 use ottla_base::ids::{BrokerId, KafkaUuid, PartitionIndex, TopicId};
 
@@ -27,7 +27,7 @@ impl Runner {
         Registration {
             id: BrokerId(id),
             incarnation: match words.value("lock") {
-                Some(lock) => incarnation_under(lock.parse().unwrap(), life),
+                Some(lock) => incarnation_for_lock(lock.parse().unwrap(), life),
                 None => life,
             },
             rack: words.value("rack").map(str::to_owned),

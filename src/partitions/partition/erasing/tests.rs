@@ -5,7 +5,7 @@ use tokio::sync::Semaphore;
 
 use super::*;
 use crate::partition::appending::{Acks, Origin};
-use crate::partition::mirroring::MirrorStanding;
+use crate::partition::mirroring::PartitionMirrorStatus;
 use crate::partition::moving::MoveProgress;
 use crate::partition::reading::Isolation;
 use crate::test_cluster::{ID, TestCluster, data_dir, read_request};
@@ -53,7 +53,7 @@ async fn served(partition: &Arc<Partition>) -> (usize, usize) {
     [b"a", b"b"].map(|key| keys.iter().filter(|found| found[..] == key[..]).count()).into()
 }
 
-async fn turn(partition: &Arc<Partition>, jobs: &Jobs, steps: u32) -> RewriteTurn {
+async fn turn(partition: &Arc<Partition>, jobs: &Jobs, steps: u32) -> RewriteOutcome {
     partition.rewrite(jobs, steps, |_| async {}).await.unwrap()
 }
 
@@ -72,9 +72,9 @@ async fn records_are_hidden_at_once_and_a_pass_goes_on_after_every_crash() {
     let bytes_before = cluster.partition(1).size().0;
     let mut crashes = 0;
     loop {
-        cluster.partition(1).follow_jobs(&jobs, false);
+        cluster.partition(1).apply_jobs(&jobs, false);
         assert_eq!(served(cluster.partition(1)).await, (1, 36));
-        if turn(cluster.partition(1), &jobs, 1).await == RewriteTurn::Done {
+        if turn(cluster.partition(1), &jobs, 1).await == RewriteOutcome::Done {
             break;
         }
         let (done, written) = DiskWrite::new();
@@ -94,7 +94,7 @@ async fn records_are_hidden_at_once_and_a_pass_goes_on_after_every_crash() {
 async fn a_follower_stores_no_erased_record_of_a_leader_that_lacks_the_job() {
     let cluster = led_by_1();
     produce(cluster.partition(1), 3).await;
-    cluster.partition(2).follow_jobs(&erase_a(cluster.partition(1)), false);
+    cluster.partition(2).apply_jobs(&erase_a(cluster.partition(1)), false);
     cluster.catch_up(&[2, 3]).await;
     assert!(cluster.partition(2).core.lock().hidden().is_empty());
     assert_eq!((served(cluster.partition(2)).await, served(cluster.partition(3)).await), ((0, 3), (3, 3)));
@@ -110,8 +110,8 @@ async fn a_replica_that_has_diverged_erases_beyond_the_end_and_can_still_truncat
     let jobs = erase_a(cluster.partition(2));
     let old = cluster.partition(1);
     produce(cluster.partition(2), 1).await;
-    [old, cluster.partition(2)].into_iter().for_each(|replica| replica.follow_jobs(&jobs, false));
-    while turn(old, &jobs, 9).await != RewriteTurn::Done {}
+    [old, cluster.partition(2)].into_iter().for_each(|replica| replica.apply_jobs(&jobs, false));
+    while turn(old, &jobs, 9).await != RewriteOutcome::Done {}
     assert_eq!(served(old).await, (0, 4));
     cluster.catch_up(&[1]).await;
     assert_eq!(served(old).await, (1, 3));
@@ -126,12 +126,12 @@ async fn a_truncation_ends_the_steps_and_nothing_comes_back() {
     cluster.elect(2, &[2, 3], &[1, 2, 3]);
     let jobs = erase_a(cluster.partition(2));
     let old = cluster.partition(1);
-    old.follow_jobs(&jobs, false);
+    old.apply_jobs(&jobs, false);
     let truncate = |_| async { assert_eq!(cluster.fetch(1).await, Ok(false)) };
-    assert_eq!(old.rewrite(&jobs, 9, truncate).await, Ok(RewriteTurn::More));
+    assert_eq!(old.rewrite(&jobs, 9, truncate).await, Ok(RewriteOutcome::More));
     turn(old, &jobs, 0).await;
     assert_eq!(old.rewritten().unwrap().pass.map(|pass| pass.up_to), Some(4), "it would meet appends");
-    while turn(old, &jobs, 9).await != RewriteTurn::Done {}
+    while turn(old, &jobs, 9).await != RewriteOutcome::Done {}
     assert_eq!((served(old).await, cluster.ends(1).1), ((0, 2), 4));
 }
 
@@ -141,7 +141,7 @@ async fn a_move_copies_nothing_while_a_step_is_not_on_disk() {
     let leader = cluster.partition(1);
     let target = data_dir(&cluster.env, &MemoryDisk::new(), KafkaUuid(10));
     produce(leader, 2).await;
-    leader.core.lock().note_replacement();
+    leader.core.lock().record_replacement();
     leader.move_to(&target, Ok(())).unwrap();
     assert_eq!(leader.continue_move(&Semaphore::new(1)).await, Ok(MoveProgress::Waiting));
     leader.core.lock().work = Default::default();
@@ -156,11 +156,11 @@ async fn a_mirror_does_not_copy_erased_records_again() {
     produce(source, 3).await;
     let completed = MetadataRecord::Order(JobChange::Completed { id: 1, at_ms: 0 });
     let jobs = ClusterImage { orders: erase_a(source), ..ClusterImage::default() }.replay(&[completed]).orders;
-    mirror.follow_jobs(&jobs, true);
+    mirror.apply_jobs(&jobs, true);
     let leader = Some(BrokerId(2));
     let registration =
         PartitionRegistration { leader, leader_epoch: 9, partition_epoch: 9, ..cluster.registration.clone() };
-    mirror.apply_mirrored(&registration, MirrorStanding::Copying { is_stopping: false });
+    mirror.apply_mirrored(&registration, PartitionMirrorStatus::Copying { is_stopping: false });
     assert_eq!(mirror.append_mirrored(&mirror.mirror_position().unwrap(), cluster.bytes(1).await), Ok(6));
     assert!(mirror.core.lock().hidden().is_empty());
     assert_eq!(served(mirror).await, (0, 3));

@@ -64,13 +64,13 @@ impl Life {
             DataDir::in_memory(env, disk, directory_id(*index), &options).unwrap()
         };
         let directories: Vec<DataDir> = disks.iter().map(open).collect();
-        let some_missing = directories.len() < DISKS;
+        let has_missing_dirs = directories.len() < DISKS;
         let found = |assigned| {
             let logs: Vec<PartitionLog> = directories.iter().flat_map(|directory| directory.logs().unwrap()).collect();
             let settled = logs.iter().filter(|log| log.role() == LogRole::Settled).count();
             assert!(settled <= 1, "two logs say that they are the partition's");
             let all = directories.iter().map(|directory| directory.id).collect();
-            StoredLogs::sort(logs, &KnownDirs { directories: all, some_missing, assigned })
+            StoredLogs::sort(logs, &KnownDirs { directories: all, has_missing_dirs, assigned })
         };
         let assigned_is_here = directories.iter().any(|one| one.id == assigned);
         let found_as = &found;
@@ -81,7 +81,7 @@ impl Life {
             assert_eq!(whatever.collect::<BTreeSet<_>>().len(), 1, "the disks do not say which log is the last");
         }
         if found.unknown || (found.log.is_none() && !assigned_is_here) {
-            assert!(some_missing);
+            assert!(has_missing_dirs);
             return None;
         }
         found.obsolete.into_iter().for_each(|log| log.destroy().unwrap());
@@ -253,11 +253,11 @@ impl World {
         let life = Life::begin(&env, &numbered(&disks), assigned, true).unwrap();
         let model = Model { producers_known: true, ..Model::default() };
         let mut world = World { env, disks, life, model, assigned, missed: false };
-        world.lead();
+        world.become_leader();
         world
     }
 
-    fn lead(&mut self) {
+    fn become_leader(&mut self) {
         self.model.epoch += 1;
         self.life.apply_registration(ME.0, self.model.epoch);
     }
@@ -315,7 +315,7 @@ impl World {
         self.life.partition.append_from_leader(&at, sent).await.unwrap();
         // The next fetch acknowledges it.
         self.model.safe = self.model.end;
-        self.lead();
+        self.become_leader();
     }
 
     async fn cut(&mut self, part: i64) {
@@ -339,7 +339,7 @@ impl World {
             model.deleted = false;
         }
         model.cut(end.log_end);
-        self.lead();
+        self.become_leader();
     }
 
     async fn crash(&mut self, kept: Kept) {
@@ -382,14 +382,14 @@ impl World {
         assert!(offsets.log_end >= self.model.safe, "{} is gone, of {}", offsets.log_end, self.model.safe);
         self.model.batches.retain(|(header, _)| header.next_offset() <= offsets.log_end);
         self.model.end = offsets.log_end;
-        self.lead();
+        self.become_leader();
         self.model.check(&self.life.partition).await;
     }
 
     async fn run(&mut self, step: &Step) {
         match step {
             Step::Produce(records, waits) => self.produce(*records, *waits).await,
-            Step::NewEpoch => self.lead(),
+            Step::NewEpoch => self.become_leader(),
             Step::Delete(part) => {
                 let offsets = self.life.partition.offsets_if_any().unwrap();
                 let before = offsets.log_start + (offsets.high_watermark - offsets.log_start) * part / 16;

@@ -123,11 +123,17 @@ fn figures_follow_the_deliveries() {
     fetch(&mut partition, "a", 5, true, 0);
     let said = [say(0, 0, AcknowledgeType::Accept), say(1, 2, AcknowledgeType::Reject)];
     partition.acknowledge("a", &said, &LIMITS, 0).unwrap();
-    assert_eq!(partition.figures(), DeliveryFigures { under_way: 5, locked: 5, delivered: 5, given_up: 0, expired: 0 });
+    assert_eq!(
+        partition.figures(),
+        SharePartitionMetrics { under_way: 5, locked: 5, delivered: 5, given_up: 0, expired: 0 }
+    );
     write(&mut partition);
     assert!(partition.expire(&LIMITS, 1000));
     fetch(&mut partition, "b", 1, true, 1000);
-    assert_eq!(partition.figures(), DeliveryFigures { under_way: 2, locked: 1, delivered: 6, given_up: 2, expired: 2 });
+    assert_eq!(
+        partition.figures(),
+        SharePartitionMetrics { under_way: 2, locked: 1, delivered: 6, given_up: 2, expired: 2 }
+    );
 }
 
 #[test]
@@ -231,7 +237,7 @@ impl Trial {
             assert!(range.count <= LIMITS.deliveries_max, "{range:?}");
             for offset in range.first..=range.last {
                 let known = before.records.within(offset, offset).next().map(|(_, _, known)| known);
-                assert!(known.map_or(offset >= before.end, Tracked::is_free), "{offset} is not free");
+                assert!(known.map_or(offset >= before.end, InFlightRecordState::is_free), "{offset} is not free");
                 assert_eq!(known.map_or(0, |known| known.count) + 1, range.count);
                 assert!(!self.done.contains(&offset), "{offset} is delivered again");
             }
@@ -330,7 +336,7 @@ fn what_is_given_up_is_copied_once_it_is_written() {
     assert!(partition.dead_letters().is_empty(), "a new leader would deliver them again");
     assert_eq!(write(&mut partition).batches[0].state, DeliveryState::Archiving);
     let letters = partition.dead_letters();
-    let rejected = DeadLetters { first: 1, last: 2, count: 1, reason: Some(GiveUpReason::Rejected) };
+    let rejected = DeadLetterRange { first: 1, last: 2, count: 1, reason: Some(ShareDiscardReason::Rejected) };
     assert_eq!(letters, [rejected]);
     partition.acknowledge("a", &[say(0, 0, AcknowledgeType::Accept)], &BURYING, 0).unwrap();
     write(&mut partition);
@@ -339,7 +345,7 @@ fn what_is_given_up_is_copied_once_it_is_written() {
     assert_eq!((partition.start(), partition.dead_letters().len()), (3, 0));
     let loaded = DeliveryBatch { first: 0, last: 3, state: DeliveryState::Archiving, count: 5 };
     let again = SharePartition::load(0, &[loaded], 0).unwrap().dead_letters();
-    assert_eq!(again, [DeadLetters { first: 0, last: 3, count: 5, reason: None }]);
+    assert_eq!(again, [DeadLetterRange { first: 0, last: 3, count: 5, reason: None }]);
 }
 
 proptest! {

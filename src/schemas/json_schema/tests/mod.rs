@@ -11,11 +11,12 @@ use std::sync::Arc;
 use super::{JsonCodec, JsonSchema};
 use crate::budget::{STACK_BYTES, WorkBudget};
 use crate::json::Json;
-use crate::terms::{ComparisonPolicy, Referenced, Strictness};
+use crate::terms::{ComparisonPolicy, ReferencedSchema, Strictness};
 
 fn parse_as(strictness: Strictness, text: &str, references: &[(&str, &str)]) -> Result<JsonSchema, String> {
     let texts: Vec<_> = references.iter().map(|(_, text)| text.replace('\'', "\"")).collect();
-    let references: Vec<_> = references.iter().zip(&texts).map(|((name, _), text)| Referenced { name, text }).collect();
+    let references: Vec<_> =
+        references.iter().zip(&texts).map(|((name, _), text)| ReferencedSchema { name, text }).collect();
     JsonSchema::parse(&text.replace('\'', "\""), &references, strictness, &mut WorkBudget::default())
         .map_err(|why| why.0)
 }

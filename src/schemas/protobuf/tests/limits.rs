@@ -11,7 +11,7 @@ use crate::budget::WorkBudget;
 use crate::json::Json;
 use crate::protobuf::ProtobufCodec;
 use crate::protobuf::wire::WireWriter;
-use crate::terms::{Referenced, Strictness};
+use crate::terms::{ReferencedSchema, Strictness};
 
 const SAMPLE: &str = "package p; import 'google/protobuf/descriptor.proto'; option (o).m.a = 0x1; option (o).e = A;
     message M { optional float a = 1 [default = -1e+3]; optional M m = 2; map<int32, bytes> b = 3; reserved 7 to 8, 'r';
@@ -68,7 +68,7 @@ fn what_multiplies_is_counted() {
         format!("message M {{ extensions {} 1 [a = '{}']; }}", many(&|n| format!("{n},")), "x".repeat(50_000)),
         format!("{declared} {}", many(&|n| format!("option (o).k{n} = 1;"))),
     ] {
-        let references = [Referenced { name: "x.proto", text: "message X {}" }];
+        let references = [ReferencedSchema { name: "x.proto", text: "message X {}" }];
         let budget = &mut WorkBudget::new(1_000_000);
         assert_refused(ProtobufSchema::parse(&text, &references, Strictness::New, budget), "steps");
     }

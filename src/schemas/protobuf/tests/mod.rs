@@ -7,10 +7,10 @@ mod texts;
 
 use super::ProtobufSchema;
 use crate::budget::WorkBudget;
-use crate::terms::{Referenced, SchemaError, Strictness};
+use crate::terms::{ReferencedSchema, SchemaError, Strictness};
 
 fn parse_with(text: &str, references: &[(&str, &str)]) -> Result<ProtobufSchema, SchemaError> {
-    let references: Vec<_> = references.iter().map(|(name, text)| Referenced { name, text }).collect();
+    let references: Vec<_> = references.iter().map(|(name, text)| ReferencedSchema { name, text }).collect();
     ProtobufSchema::parse(text, &references, Strictness::New, &mut WorkBudget::default())
 }
 

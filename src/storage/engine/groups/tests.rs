@@ -133,19 +133,19 @@ fn a_flipped_bit_in_the_last_group_of_a_reused_file_is_damage_and_a_lost_sector_
     let root = tempfile::tempdir().unwrap();
     let log = open(root.path());
     (0..20).for_each(|_| _ = log.append(&[Bytes::from(vec![1; 3000])], &[1]));
-    log.want_roll();
+    log.request_roll();
     log.append(&[], &[2]);
     let first = |suffix| value_format::path_in(root.path(), 1, suffix);
     fs::rename(first(VALUES), first(value_format::SPARE)).unwrap();
     log.add_spare(1);
-    log.want_roll();
+    log.request_roll();
     // The last group starts in the first block and ends in the second, which still has old bytes.
     log.append(&[Bytes::from(vec![3; 3500])], &[3]);
     let path = value_format::path_in(root.path(), 3, VALUES);
     let before = fs::read(&path).unwrap();
     let start = log.end().at as usize;
     let end = start + log.append(&[Bytes::from(vec![4; 1500])], &[4]) as usize;
-    assert!(log.has_old_bytes() && start < BLOCK && end > BLOCK);
+    assert!(log.has_stale_bytes() && start < BLOCK && end > BLOCK);
     drop(log);
     let after = fs::read(&path).unwrap();
     let damage_in = |bytes: &[u8]| {

@@ -126,7 +126,7 @@ fn reclaiming_that_is_behind_gets_twice_the_rate_of_producers() {
     let mut budget = IoBudget::new(now);
     budget.limit = Some((MB, now));
     budget.load.write_rate = 40.0 * MB;
-    budget.reclaim_patience = Some(1000);
+    budget.reclaim_slack_bytes = Some(1000);
     let rates = [999, 1].map(|bytes| {
         budget.note_commit(now, bytes, Duration::ZERO);
         budget.rate_of(Reclaim)

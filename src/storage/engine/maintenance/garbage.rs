@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use super::placement::SOON_MS;
+use super::placement::SHORT_RETENTION_MS;
 use super::rules::MaintenanceRules;
 use crate::engine::catalog::FileRow;
 use ottla_base::ids::WallMillis;
@@ -23,7 +23,7 @@ pub(super) enum RewriteReason {
 }
 
 /// A directory's space usage, which determines the files to rewrite.
-pub(super) struct GarbageJudge<'a> {
+pub(super) struct ReclaimPolicy<'a> {
     pub rules: &'a MaintenanceRules,
     pub now_ms: WallMillis,
     pub file_bytes: u64,
@@ -37,32 +37,32 @@ pub(super) struct GarbageJudge<'a> {
 /// True if retention is about to empty a file. Retention may be late by its check interval, or may have been
 /// reconfigured since the estimate.
 pub(super) fn expires_soon(row: &FileRow, now_ms: WallMillis) -> bool {
-    row.expires_ms.abs_diff(now_ms) <= SOON_MS as u64
+    row.expires_ms.abs_diff(now_ms) <= SHORT_RETENTION_MS as u64
 }
 
-impl GarbageJudge<'_> {
+impl ReclaimPolicy<'_> {
     /// The reason to rewrite a file; `None` if there is none.
     pub(super) fn reason(&self, row: &FileRow) -> Option<RewriteReason> {
-        self.reason_of_space(row).into_iter().chain(self.is_late(row).then_some(RewriteReason::Late)).min()
+        self.space_reason(row).into_iter().chain(self.is_late(row).then_some(RewriteReason::Late)).min()
     }
 
     pub(super) fn is_late(&self, row: &FileRow) -> bool {
-        self.has_passed(row.dead_since_ms, self.rules.reclaim_delay_max)
+        self.has_elapsed(row.dead_since_ms, self.rules.reclaim_delay_max)
     }
 
-    fn has_passed(&self, since_ms: WallMillis, time: Duration) -> bool {
+    fn has_elapsed(&self, since_ms: WallMillis, time: Duration) -> bool {
         self.now_ms.abs_diff(since_ms) >= time.as_millis() as u64
     }
 
-    fn reason_of_space(&self, row: &FileRow) -> Option<RewriteReason> {
+    fn space_reason(&self, row: &FileRow) -> Option<RewriteReason> {
         if self.rules.is_short_of_space {
             let is_needed = row.dead() * 10 >= row.stored || (self.is_space_wanted && row.dead() > 0);
             return is_needed.then_some(RewriteReason::Needed);
         }
-        let is_old = self.has_passed(row.dead_since_ms, self.rules.seal_delay);
+        let is_old = self.has_elapsed(row.dead_since_ms, self.rules.seal_delay);
         let is_expiring = expires_soon(row, self.now_ms);
         // More deletions often follow the first.
-        let is_settled = is_old || self.has_passed(row.changed_ms, self.rules.seal_delay / 6);
+        let is_settled = is_old || self.has_elapsed(row.changed_ms, self.rules.seal_delay / 6);
         let is_ripe = row.dead() * 4 >= row.stored * if is_settled { 1 } else { 3 };
         let tolerated = match (row.dead() * 10 >= row.stored * 9, is_expiring) {
             (true, false) => 0,
@@ -91,7 +91,7 @@ mod tests {
         let rules = &MaintenanceRules::default();
         let live_bytes = 1000;
         let is_space_wanted = false;
-        GarbageJudge { rules, now_ms: NOW_MS, file_bytes: 100, live_bytes, dead_bytes, is_saturated, is_space_wanted }
+        ReclaimPolicy { rules, now_ms: NOW_MS, file_bytes: 100, live_bytes, dead_bytes, is_saturated, is_space_wanted }
             .reason(&row)
     }
 

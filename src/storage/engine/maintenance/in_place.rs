@@ -6,8 +6,8 @@ use std::sync::atomic::Ordering;
 
 use super::output::{add_file, expiry};
 use super::rules::{Lifetime, Lifetimes};
-use super::survey::{LogShare, Sealable, SealableRows};
-use super::work::{Edits, Ledger, Work};
+use super::survey::{LogShare, SealableBatch, SealableRows};
+use super::work::{CatalogCache, CatalogEdits, MaintenanceContext};
 use crate::engine::batch_rows::{BatchFrame, BatchId, BatchRow};
 use crate::engine::block_rows::BlockRow;
 use crate::engine::blocks::{BLOCK_BYTES_MAX, SealedBlock};
@@ -25,7 +25,7 @@ const COMMIT_OPS: usize = 8192;
 const PACKED_BLOCKS_MIN: usize = 1024;
 
 /// A value file to be sealed in place.
-pub(super) struct StayingFile<'a> {
+pub(super) struct InPlaceCandidate<'a> {
     pub file: &'a UnsealedFile,
     pub shares: &'a [LogShare],
     /// Whether the file is to be sorted later, when the disk has spare capacity.
@@ -35,7 +35,7 @@ pub(super) struct StayingFile<'a> {
 /// The files whose rows are not committed yet.
 #[derive(Default)]
 pub(super) struct InPlaceFiles {
-    edits: Edits,
+    edits: CatalogEdits,
     unsorted: BTreeSet<FileNumber>,
 }
 
@@ -43,12 +43,12 @@ impl InPlaceFiles {
     /// Seals the batches that remain in a file.
     pub(super) async fn add(
         &mut self,
-        work: &mut Work<'_>,
-        ledger: &mut Ledger,
-        staying: StayingFile<'_>,
+        work: &mut MaintenanceContext<'_>,
+        ledger: &mut CatalogCache,
+        staying: InPlaceCandidate<'_>,
         lifetimes: &Lifetimes,
     ) -> Result<(), StorageFailure> {
-        let StayingFile { file, shares, is_unsorted } = staying;
+        let InPlaceCandidate { file, shares, is_unsorted } = staying;
         let now_ms = work.env.wall_ms();
         let may_pack = work.store.may_pack.load(Ordering::Relaxed);
         let mut blocks = Vec::new();
@@ -74,12 +74,16 @@ impl InPlaceFiles {
             // A batch that was copied out is treated as deleted in this file, because its copy may be deleted at any
             // time.
             row.stored = row.live.max(file.values_bytes.unwrap_or(file.bytes));
-            row.note_deletion(now_ms - (work.env.now() - file.begun).as_millis() as i64);
+            row.record_deletion(now_ms - (work.env.now() - file.begun).as_millis() as i64);
         }
         if self.edits.ops.len() >= COMMIT_OPS { self.commit(work, ledger).await } else { Ok(()) }
     }
 
-    pub(super) async fn commit(&mut self, work: &mut Work<'_>, ledger: &mut Ledger) -> Result<(), StorageFailure> {
+    pub(super) async fn commit(
+        &mut self,
+        work: &mut MaintenanceContext<'_>,
+        ledger: &mut CatalogCache,
+    ) -> Result<(), StorageFailure> {
         let InPlaceFiles { edits, unsorted } = std::mem::take(self);
         let rows: Vec<_> = edits.files.iter().filter_map(|(file, row)| Some((*file, (*row)?))).collect();
         if rows.is_empty() {
@@ -98,7 +102,7 @@ impl InPlaceFiles {
 
 /// The blocks of the batches in `ids` that lie in `file`. Nothing else lies between the blocks of one run.
 fn runs_of_blocks(
-    work: &Work<'_>,
+    work: &MaintenanceContext<'_>,
     file: FileNumber,
     ids: Range<BatchId>,
 ) -> Result<Vec<Vec<SealedBlock>>, StorageFailure> {
@@ -106,7 +110,7 @@ fn runs_of_blocks(
     let mut rows = SealableRows::new(ids);
     let mut is_open = false;
     while let Some(batches) = rows.next(work, &|number| number == file)? {
-        for Sealable { id, row, follows } in batches {
+        for SealableBatch { id, row, follows } in batches {
             let BatchRow::At(place, frame) = row else { continue };
             let is_next = |block: &&mut SealedBlock| {
                 let fits = u64::from(block.place.length) + u64::from(place.length) <= BLOCK_BYTES_MAX;

@@ -5,7 +5,7 @@
 //! copied a logarithmic number of times. When sealing is idle, all tiers are merged as far as the allowance permits.
 
 use super::rules::Lifetime;
-use super::work::{Fragment, Ledger, Work};
+use super::work::{CatalogCache, Fragment, MaintenanceContext};
 use crate::engine::batch_rows::log_of_id;
 use crate::engine::catalog;
 use crate::engine::value_format::FileNumber;
@@ -35,8 +35,8 @@ struct MergeCandidate {
 
 /// Selects files that are worth merging. Returns them with their total size, which is at most `bytes_max`.
 pub(super) fn files_to_merge(
-    work: &Work<'_>,
-    ledger: &Ledger,
+    work: &MaintenanceContext<'_>,
+    ledger: &CatalogCache,
     scope: MergeScope,
     is_allowed: &dyn Fn(FileNumber) -> bool,
     bytes_max: u64,
@@ -60,11 +60,12 @@ pub(super) fn files_to_merge(
         let candidate = MergeCandidate { class: lifetime.class(), file, bytes: fragment.bytes, logs };
         candidates.push(((candidate.class, lifetime.topic, candidate.logs.first().copied()), candidate));
     }
-    work.note_rows(candidates.len());
+    work.record_rows(candidates.len());
     // A sealing with many logs creates several files. Files that begin with the same logs belong together.
     candidates.sort_by_key(|(order, _)| *order);
     let candidates: Vec<_> = candidates.into_iter().map(|(_, candidate)| candidate).collect();
-    let mut merges = candidates.chunk_by(|one, next| one.class == next.class).flat_map(|all| fitting(all, bytes_max));
+    let mut merges =
+        candidates.chunk_by(|one, next| one.class == next.class).flat_map(|all| split_to_fit(all, bytes_max));
     let merge = merges.find(|merge| gain_of(merge) >= gain);
     if let Some(merge) = merge {
         tracing::debug!(files = merge.len(), "merging data files that have small blocks");
@@ -73,7 +74,7 @@ pub(super) fn files_to_merge(
 }
 
 /// Splits `files` into groups that each fit into one merge.
-fn fitting(mut files: &[MergeCandidate], bytes_max: u64) -> impl Iterator<Item = &[MergeCandidate]> {
+fn split_to_fit(mut files: &[MergeCandidate], bytes_max: u64) -> impl Iterator<Item = &[MergeCandidate]> {
     std::iter::from_fn(move || {
         let mut bytes = 0;
         let count = files.iter().take(FILES_MAX).take_while(|it| (bytes += it.bytes, bytes <= bytes_max).1).count();

@@ -13,8 +13,8 @@ use std::ops::Range;
 use tokio::time::Instant;
 
 use super::rules::{Lifetime, Lifetimes};
-use super::survey::Sealable;
-use super::work::{Edits, Fragment, Ledger, Work};
+use super::survey::SealableBatch;
+use super::work::{CatalogCache, CatalogEdits, Fragment, MaintenanceContext};
 use crate::engine::batch_rows::{BatchFrame, BatchId, key_of, log_of_id};
 use crate::engine::block_rows::BlockRow;
 use crate::engine::blocks::{BLOCK_BYTES_MAX, SealedBlock};
@@ -22,7 +22,7 @@ use crate::engine::catalog::{self, FileRow};
 use crate::engine::sealed_file::SealedWriter;
 use crate::engine::value_format::FileNumber;
 use crate::engine::verifications::BlockVerification;
-use crate::engine::write::{Op, StorageFailure, io_failed};
+use crate::engine::write::{Op, StorageFailure, io_failure};
 use crate::keys::{Family, Key, LogNumber};
 use ottla_base::ids::{KafkaUuid, WallMillis};
 use ottla_base::sabotage;
@@ -37,7 +37,7 @@ pub(super) type FileGroup = ((bool, bool, Option<u32>), bool, Option<KafkaUuid>)
 /// Sorts `logs`, given with their sizes, into the order in which they are written. Returns each with its group and
 /// lifetime.
 pub(super) fn in_order(
-    work: &Work<'_>,
+    work: &MaintenanceContext<'_>,
     lifetimes: &Lifetimes,
     logs: impl Iterator<Item = (LogNumber, u64)>,
 ) -> Vec<(FileGroup, LogNumber, Lifetime)> {
@@ -85,8 +85,8 @@ impl SealedOutput {
     /// Ensures that a file for `group` is open and is not full.
     pub(super) async fn prepare(
         &mut self,
-        work: &mut Work<'_>,
-        ledger: &mut Ledger,
+        work: &mut MaintenanceContext<'_>,
+        ledger: &mut CatalogCache,
         group: FileGroup,
     ) -> Result<(), StorageFailure> {
         let is_full = |file: &SealedWriter| file.bytes() >= work.file_bytes() || file.blocks.len() >= BLOCKS_MAX;
@@ -96,10 +96,11 @@ impl SealedOutput {
         if self.writer.is_none() {
             let number = ledger.sealing.next_file;
             ledger.sealing.next_file += 1;
-            let edits = Edits { ops: vec![ledger.sealing.put()], files: [(number, Some(FileRow::EMPTY))].into() };
+            let edits =
+                CatalogEdits { ops: vec![ledger.sealing.put()], files: [(number, Some(FileRow::EMPTY))].into() };
             work.commit(ledger, edits).await?;
             work.figures.lock().files += 1;
-            let file = work.store.files.draft(number, work.class).map_err(io_failed("create a data file"))?;
+            let file = work.store.files.draft(number, work.class).map_err(io_failure("create a data file"))?;
             *self = SealedOutput { writer: Some(SealedWriter::new(number, file)), group, ..SealedOutput::default() };
             self.verified_at = ledger.sealing.is_converted.then(|| work.env.now());
         }
@@ -107,8 +108,13 @@ impl SealedOutput {
     }
 
     /// Adds a batch that has a row of its own.
-    pub(super) fn push_row(&mut self, work: &Work<'_>, sealable: &Sealable, batch: &[u8]) -> io::Result<()> {
-        let Sealable { id, follows, .. } = *sealable;
+    pub(super) fn push_row(
+        &mut self,
+        work: &MaintenanceContext<'_>,
+        sealable: &SealableBatch,
+        batch: &[u8],
+    ) -> io::Result<()> {
+        let SealableBatch { id, follows, .. } = *sealable;
         match self.rows.last_mut().filter(|_| follows) {
             Some(rows) => rows.end = id + 1,
             None => self.rows.push(id..id + 1),
@@ -122,7 +128,13 @@ impl SealedOutput {
         self.writer.as_mut().ok_or(io::ErrorKind::NotFound)?.push(id, batch, known, false)
     }
 
-    fn push_batch(&mut self, work: &Work<'_>, id: BatchId, batch: &[u8], follows: bool) -> io::Result<()> {
+    fn push_batch(
+        &mut self,
+        work: &MaintenanceContext<'_>,
+        id: BatchId,
+        batch: &[u8],
+        follows: bool,
+    ) -> io::Result<()> {
         let writer = self.writer.as_mut().ok_or(io::ErrorKind::NotFound)?;
         let frame = BatchFrame::of(id, batch);
         let bytes_max = block_bytes_max(work);
@@ -134,7 +146,7 @@ impl SealedOutput {
     }
 
     /// True if the first batches of `block` might be added to the last block.
-    pub(super) fn has_room_in_block(&self, work: &Work<'_>, block: &SealedBlock) -> bool {
+    pub(super) fn block_has_capacity(&self, work: &MaintenanceContext<'_>, block: &SealedBlock) -> bool {
         let last = self.writer.as_ref().and_then(|writer| writer.blocks.last());
         last.is_some_and(|last| u64::from(last.place.length) + block.live_bytes() <= block_bytes_max(work))
     }
@@ -143,7 +155,7 @@ impl SealedOutput {
     /// means that no other row or block lies between the previous row and this one.
     pub(super) fn push_blocks(
         &mut self,
-        work: &Work<'_>,
+        work: &MaintenanceContext<'_>,
         row: BlockRow,
         read: &[(Vec<u8>, bool)],
         mut follows: bool,
@@ -172,16 +184,20 @@ impl SealedOutput {
     }
 
     /// Records the lifetime of the last block.
-    pub(super) fn note_lifetime(&mut self, work: &Work<'_>, lifetime: &Lifetime) {
+    pub(super) fn record_lifetime(&mut self, work: &MaintenanceContext<'_>, lifetime: &Lifetime) {
         if let Some(block) = self.writer.as_ref().and_then(|writer| writer.blocks.last()) {
             self.expires_ms = self.expires_ms.max(expiry(block, lifetime, work.env.wall_ms()));
         }
     }
 
     /// Completes the file, if there is one, and points the rows to it.
-    pub(super) async fn finish(&mut self, work: &mut Work<'_>, ledger: &mut Ledger) -> Result<(), StorageFailure> {
+    pub(super) async fn finish(
+        &mut self,
+        work: &mut MaintenanceContext<'_>,
+        ledger: &mut CatalogCache,
+    ) -> Result<(), StorageFailure> {
         let Some(mut writer) = self.writer.take() else { return Ok(()) };
-        let failed = io_failed("write a data file");
+        let failed = io_failure("write a data file");
         let written = writer.finish().map_err(&failed)?;
         work.end_step().await?;
         if !sabotage::on(sabotage::SealedUnsynced) {
@@ -194,12 +210,12 @@ impl SealedOutput {
                 summary.inspect(|summary| verifications.add(block.place, BlockVerification { summary: *summary, at }));
             }
         }
-        let mut edits = Edits::default();
+        let mut edits = CatalogEdits::default();
         for (key, file, bytes) in self.replaced.drain(..) {
             let source = edits.file(work, file)?;
             source.live = source.live.saturating_sub(bytes);
             if !source.has_garbage() {
-                source.note_deletion(work.env.wall_ms());
+                source.record_deletion(work.env.wall_ms());
             }
             edits.ops.push(Op::Delete(Family::Blocks, key));
         }
@@ -211,7 +227,7 @@ impl SealedOutput {
         // A file that is full of blocks that could not be joined is not a merge candidate, because it would be copied
         // repeatedly for no gain.
         if writer.blocks.len() < BLOCKS_MAX.max(2 * logs) {
-            ledger.note_sealed(work, writer.number, Fragment { bytes: stored, logs: logs as u64 });
+            ledger.record_sealed(work, writer.number, Fragment { bytes: stored, logs: logs as u64 });
         }
         if self.has_damage {
             work.store.files.damage().report(
@@ -226,13 +242,13 @@ impl SealedOutput {
     }
 }
 
-fn block_bytes_max(work: &Work<'_>) -> u64 {
+fn block_bytes_max(work: &MaintenanceContext<'_>) -> u64 {
     BLOCK_BYTES_MAX.min(work.file_bytes() / 8)
 }
 
 /// Adds the catalog rows of a file with `blocks`, and deletes those of the batches in `rows`. Returns the file's row.
 pub(super) fn add_file<'a>(
-    edits: &'a mut Edits,
+    edits: &'a mut CatalogEdits,
     file: FileNumber,
     blocks: &[SealedBlock],
     rows: &[Range<BatchId>],

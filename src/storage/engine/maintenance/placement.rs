@@ -11,20 +11,20 @@ use crate::keys::LogNumber;
 use ottla_base::ids::KafkaUuid;
 
 /// Batches with a retention of at most this time are not worth copying.
-pub(super) const SOON_MS: i64 = 10 * 60_000;
+pub(super) const SHORT_RETENTION_MS: i64 = 10 * 60_000;
 /// With at most this many logs in a file, each reader uses a large part of the bytes that it reads.
 const FEW_LOGS: usize = 4;
 /// With at most this many logs in a file, batches that were already consumed at the tail are not sorted for a second
 /// reader.
 const CONSUMED_LOGS_MAX: usize = 64;
-/// At most `1 / MINORITY_SHARE` of the bytes are copied out of a file that stays in place.
-const MINORITY_SHARE: u64 = 16;
+/// At most `1 / MINORITY_DIVISOR` of the bytes are copied out of a file that stays in place.
+const MINORITY_DIVISOR: u64 = 16;
 /// A log is slow if the log that a typical byte of the file belongs to has this many times as much data.
 const SLOW_FACTOR: u64 = 8;
 
 /// Why the batches of a file stay in place.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum StayReason {
+pub(super) enum InPlaceReason {
     /// Sorting them would gain little, or is turned off.
     Needless,
     /// The disk has no bandwidth to spare.
@@ -39,11 +39,11 @@ pub(super) enum FilePlacement {
     /// The whole file is copied. With `may_stay`, the copy can be abandoned.
     Copied { may_stay: bool },
     /// All logs except the `copied` ones stay in place.
-    InPlace { reason: StayReason, copied: BTreeSet<LogNumber> },
+    InPlace { reason: InPlaceReason, copied: BTreeSet<LogNumber> },
 }
 
 /// The inputs to the placement decision, apart from the file itself.
-pub(super) struct Placing<'a> {
+pub(super) struct PlacementContext<'a> {
     pub rules: &'a MaintenanceRules,
     pub lifetimes: &'a Lifetimes,
     pub file_bytes: u64,
@@ -70,7 +70,7 @@ pub(super) fn busy_shares(shares: &[LogShare]) -> impl Iterator<Item = &LogShare
     shares.iter().filter(move |share| share.bytes >= slow_bytes)
 }
 
-impl Placing<'_> {
+impl PlacementContext<'_> {
     pub(super) fn place(&self, shares: &[LogShare], held: &HeldFile) -> FilePlacement {
         let minority = if self.rules.may_arrange { self.minority(shares) } else { BTreeSet::new() };
         let majority: Vec<&LogShare> = shares.iter().filter(|share| !minority.contains(&share.log())).collect();
@@ -79,15 +79,15 @@ impl Placing<'_> {
         let has_index = self.has_runs(&majority, if self.may_pack { u64::MAX } else { 32_768 });
         let may_stay = self.is_worth_keeping(&majority) && has_index && !self.rules.seals_all;
         let reason = if self.is_sorting_needless(&majority) {
-            StayReason::Needless
+            InPlaceReason::Needless
         } else if may_stay && self.is_saturated {
-            StayReason::Saturated
+            InPlaceReason::Saturated
         } else if may_stay && self.is_memory_filling && shares.iter().map(missing).sum::<u64>() > self.file_bytes / 4 {
-            StayReason::NotHeld
+            InPlaceReason::NotHeld
         } else {
             return FilePlacement::Copied { may_stay };
         };
-        let is_cheap = |share: &&LogShare| reason == StayReason::Needless || missing(share) == 0;
+        let is_cheap = |share: &&LogShare| reason == InPlaceReason::Needless || missing(share) == 0;
         let copied = shares.iter().filter(is_cheap).map(LogShare::log).filter(|log| minority.contains(log)).collect();
         FilePlacement::InPlace { reason, copied }
     }
@@ -101,7 +101,7 @@ impl Placing<'_> {
         let slow_bytes = typical_bytes(shares) / SLOW_FACTOR;
         let is_odd = |share: &&LogShare| share.bytes < slow_bytes || Some(self.lifetime(share).class()) != main_class;
         let odd: BTreeSet<_> = shares.iter().filter(is_odd).map(|share| (share.bytes, share.log())).collect();
-        let mut left = total(shares.iter()) / MINORITY_SHARE;
+        let mut left = total(shares.iter()) / MINORITY_DIVISOR;
         let fitting = odd.into_iter().map_while(|(bytes, log)| {
             left = left.checked_sub(bytes)?;
             Some(log)
@@ -119,7 +119,8 @@ impl Placing<'_> {
             let lifetime = self.lifetime(share);
             *topics.entry(lifetime.topic).or_default() += share.bytes;
             let is_small = u64::try_from(lifetime.retention_bytes).is_ok_and(|kept| kept <= 8 * share.bytes);
-            short_lived += if is_small || (0..=SOON_MS).contains(&lifetime.retention_ms) { share.bytes } else { 0 };
+            short_lived +=
+                if is_small || (0..=SHORT_RETENTION_MS).contains(&lifetime.retention_ms) { share.bytes } else { 0 };
         }
         let bytes: u64 = topics.values().sum();
         let long_runs = if shares.len() <= FEW_LOGS { 2048 } else { 512 };

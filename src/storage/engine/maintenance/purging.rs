@@ -8,7 +8,7 @@
 
 use std::collections::BTreeSet;
 
-use super::work::{Edits, Ledger, Work};
+use super::work::{CatalogCache, CatalogEdits, MaintenanceContext};
 use crate::engine::batch_rows::log_of_id;
 use crate::engine::catalog;
 use crate::engine::value_format::{FileNumber, SEALED};
@@ -40,23 +40,27 @@ impl Purge {
         matches!(self.stage, PurgeStage::Sealing(_))
     }
 
-    pub(super) fn needs_rewritten(&self, file: FileNumber) -> bool {
+    pub(super) fn needs_rewrite(&self, file: FileNumber) -> bool {
         matches!(&self.stage, PurgeStage::Rewriting(files) if files.contains(&file))
     }
 
     /// Advances the purge as far as possible; true if it is complete. There must be no spare file, and no range
     /// tombstone from before the purge was requested.
-    pub(super) async fn advance(&mut self, work: &Work<'_>, ledger: &mut Ledger) -> Result<bool, StorageFailure> {
+    pub(super) async fn advance(
+        &mut self,
+        work: &MaintenanceContext<'_>,
+        ledger: &mut CatalogCache,
+    ) -> Result<bool, StorageFailure> {
         let values = &work.store.values;
         if matches!(self.stage, PurgeStage::Requested) {
             // After a commit, the last file is the active one, even if it has just been created from a spare.
-            work.commit(ledger, Edits::default()).await?;
+            work.commit(ledger, CatalogEdits::default()).await?;
             self.stage = PurgeStage::Sealing(values.end().file);
         }
         if let PurgeStage::Sealing(last) = self.stage {
             if values.end().file == last {
-                values.want_roll();
-                work.commit(ledger, Edits::default()).await?;
+                values.request_roll();
+                work.commit(ledger, CatalogEdits::default()).await?;
             }
             self.progress.0 = values.backlog().0.map(|oldest| oldest.number);
             if !ledger.sealing.is_converted || self.progress.0.is_some_and(|oldest| oldest <= last) {
@@ -64,11 +68,15 @@ impl Purge {
             }
             self.stage = PurgeStage::Rewriting(self.files_with_dead_bytes(work, ledger)?);
         }
-        self.progress.1 = ledger.garbage.keys().filter(|file| self.needs_rewritten(**file)).count();
+        self.progress.1 = ledger.garbage.keys().filter(|file| self.needs_rewrite(**file)).count();
         Ok(self.progress.1 == 0)
     }
 
-    fn files_with_dead_bytes(&self, work: &Work<'_>, ledger: &Ledger) -> Result<BTreeSet<FileNumber>, StorageFailure> {
+    fn files_with_dead_bytes(
+        &self,
+        work: &MaintenanceContext<'_>,
+        ledger: &CatalogCache,
+    ) -> Result<BTreeSet<FileNumber>, StorageFailure> {
         let lifetimes = (work.rules.lifetimes)();
         let view = work.store.view()?;
         let mut files = BTreeSet::new();

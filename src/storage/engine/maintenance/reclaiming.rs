@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::atomic::Ordering;
 
-use super::work::{Edits, Ledger, Work};
+use super::work::{CatalogCache, CatalogEdits, MaintenanceContext};
 use crate::engine::batch_rows::{BatchId, key_of};
 use crate::engine::block_rows::{BlockRow, keys_ending_in, visit_block_rows};
 use crate::engine::catalog;
@@ -20,13 +20,16 @@ const STEP_FILES: usize = 64;
 
 /// Removes the blocks that the current range tombstones cover, and then those tombstones. Returns false if there were
 /// none.
-pub(super) async fn apply_tombstones(work: &mut Work<'_>, ledger: &mut Ledger) -> Result<bool, StorageFailure> {
+pub(super) async fn apply_tombstones(
+    work: &mut MaintenanceContext<'_>,
+    ledger: &mut CatalogCache,
+) -> Result<bool, StorageFailure> {
     let mut range_tombstones = work.store.range_tombstones.lock().all();
     let any = !range_tombstones.is_empty();
     work.store.is_reclaiming.fetch_or(any, Ordering::Relaxed);
     range_tombstones.reverse();
     while !range_tombstones.is_empty() {
-        let mut edits = Edits::default();
+        let mut edits = CatalogEdits::default();
         let mut rows = 0;
         // Two range tombstones may overlap the same row, and the second must see what the first has left of it.
         let mut left = None;
@@ -37,7 +40,7 @@ pub(super) async fn apply_tombstones(work: &mut Work<'_>, ledger: &mut Ledger) -
             rows += 1 + count;
             range_tombstones.extend((end < tombstone.end).then_some(end..tombstone.end));
         }
-        work.note_rows(rows);
+        work.record_rows(rows);
         work.commit(ledger, edits).await?;
         work.end_step().await?;
     }
@@ -47,10 +50,10 @@ pub(super) async fn apply_tombstones(work: &mut Work<'_>, ledger: &mut Ledger) -
 /// Removes the first rows that `tombstone` covers. Returns their number, and the start of the rest of the range
 /// tombstone. `left` is the part of a row that remains after the previous tombstone of this commit.
 fn apply_tombstone(
-    work: &Work<'_>,
+    work: &MaintenanceContext<'_>,
     tombstone: &Range<BatchId>,
     left: &mut Option<BlockRow>,
-    edits: &mut Edits,
+    edits: &mut CatalogEdits,
 ) -> Result<(usize, BatchId), StorageFailure> {
     let mut rows = Vec::new();
     let mut blocks = 0;
@@ -73,7 +76,7 @@ fn apply_tombstone(
         let kept = parts.iter().flatten().filter(|_| !sabotage::on(sabotage::LiveMiscounted));
         let file = edits.file(work, row.file())?;
         file.live = (file.live + kept.map(BlockRow::live_bytes).sum::<u64>()).saturating_sub(row.live_bytes());
-        file.note_deletion(work.env.wall_ms());
+        file.record_deletion(work.env.wall_ms());
         [_, *left] = parts;
     }
     edits.ops.push(Op::Uncut(key_of(tombstone.start), key_of(end)));
@@ -82,7 +85,7 @@ fn apply_tombstone(
 
 /// Visits the rows that point to `file`, each with the range from the file's range list that contains it.
 pub(super) fn visit_rows_of(
-    work: &Work<'_>,
+    work: &MaintenanceContext<'_>,
     file: FileNumber,
     visit: &mut dyn FnMut(&Range<BatchId>, BlockRow),
 ) -> Result<(), StorageFailure> {
@@ -97,19 +100,22 @@ pub(super) fn visit_rows_of(
             true
         })?;
     }
-    work.note_rows(rows + 1);
+    work.record_rows(rows + 1);
     Ok(())
 }
 
 /// Deletes the files whose counters show no live block, after verifying that they have none.
-pub(super) async fn delete_dead_files(work: &mut Work<'_>, ledger: &mut Ledger) -> Result<(), StorageFailure> {
+pub(super) async fn delete_dead_files(
+    work: &mut MaintenanceContext<'_>,
+    ledger: &mut CatalogCache,
+) -> Result<(), StorageFailure> {
     let dead: Vec<_> =
         ledger.garbage.iter().filter(|(_, row)| row.live == 0).map(|(file, row)| (*file, *row)).collect();
     let mut is_flushed = sabotage::on(sabotage::DeletedUnflushed);
     // Sealed files are deleted first, since they need no flush, and the rows last: both a flush and a commit fail on a
     // full disk.
     for dead in dead.rchunks(STEP_FILES) {
-        let mut edits = Edits::default();
+        let mut edits = CatalogEdits::default();
         for &(file, mut row) in dead.iter().rev() {
             visit_rows_of(work, file, &mut |_, blocks| row.live += blocks.live_bytes())?;
             edits.files.insert(file, Some(row).filter(|row| row.live > 0));

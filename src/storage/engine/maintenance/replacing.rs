@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use super::reclaiming::visit_rows_of;
 use super::survey::SealableRows;
-use super::work::{Edits, Ledger, Work};
+use super::work::{CatalogCache, CatalogEdits, MaintenanceContext};
 use crate::engine::batch_rows::{BatchId, ID_END};
 use crate::engine::catalog::FileRow;
 use crate::engine::inspection::{Inspector, StoredBatch};
@@ -20,7 +20,7 @@ const LOCATED_FILES_MAX: usize = 16;
 
 /// The damaged files that no longer hold a damaged live batch.
 #[derive(Default)]
-pub(super) struct Replaceable {
+pub(super) struct ReplaceableFiles {
     /// The newest such file that is not sealed yet.
     pub unsealed: Option<FileNumber>,
     /// The files that hold blocks and have just become due for a rewrite.
@@ -30,12 +30,12 @@ pub(super) struct Replaceable {
 /// Advances the replacement of every damaged file. `has_applied_tombstones` means that batches were deleted or replaced
 /// since the last call.
 pub(super) async fn replace_damaged(
-    work: &mut Work<'_>,
-    ledger: &mut Ledger,
+    work: &mut MaintenanceContext<'_>,
+    ledger: &mut CatalogCache,
     has_applied_tombstones: bool,
-) -> Result<Replaceable, StorageFailure> {
+) -> Result<ReplaceableFiles, StorageFailure> {
     let damage = work.store.files.damage();
-    let mut replaceable = Replaceable::default();
+    let mut replaceable = ReplaceableFiles::default();
     let mut located = 0;
     for (file, known) in damage.all() {
         let batches = match known {
@@ -44,7 +44,7 @@ pub(super) async fn replace_damaged(
                 located += 1;
                 locate(work, ledger, file).await?
             }
-            Some(batches) if has_applied_tombstones => still_in(work, file, batches)?,
+            Some(batches) if has_applied_tombstones => still_damaged_ranges(work, file, batches)?,
             Some(batches) => batches,
         };
         let is_free = batches.is_empty();
@@ -62,7 +62,7 @@ pub(super) async fn replace_damaged(
             // A `dead_since_ms` of 0 makes the file overdue, so it is rewritten immediately, even after a restart.
             Some(row) if row.dead_since_ms != 0 => {
                 let files = [(file, Some(FileRow { dead_since_ms: 0, ..row }))].into();
-                work.commit(ledger, Edits { ops: Vec::new(), files }).await?;
+                work.commit(ledger, CatalogEdits { ops: Vec::new(), files }).await?;
                 replaceable.due.push(file);
             }
             Some(_) => {}
@@ -73,16 +73,16 @@ pub(super) async fn replace_damaged(
 
 /// Reads every live batch of a file, and returns the damaged ones.
 async fn locate(
-    work: &mut Work<'_>,
-    ledger: &mut Ledger,
+    work: &mut MaintenanceContext<'_>,
+    ledger: &mut CatalogCache,
     file: FileNumber,
 ) -> Result<Vec<Range<BatchId>>, StorageFailure> {
     let mut sources = Vec::new();
     visit_rows_of(work, file, &mut |_, row| sources.extend(row.blocks().iter().cloned().map(BatchSource::Block)))?;
     if file & SEALED == 0 {
         if file >= work.store.values.end().file {
-            work.store.values.want_roll();
-            work.commit(ledger, Edits::default()).await?;
+            work.store.values.request_roll();
+            work.commit(ledger, CatalogEdits::default()).await?;
         }
         work.store.flush()?;
         let mut rows = SealableRows::new(0..ID_END);
@@ -104,8 +104,8 @@ async fn locate(
 }
 
 /// The parts of `ranges` in which `file` still holds a damaged batch.
-fn still_in(
-    work: &Work<'_>,
+fn still_damaged_ranges(
+    work: &MaintenanceContext<'_>,
     file: FileNumber,
     ranges: Vec<Range<BatchId>>,
 ) -> Result<Vec<Range<BatchId>>, StorageFailure> {

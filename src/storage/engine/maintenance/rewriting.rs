@@ -11,14 +11,14 @@ use super::output::{FileGroup, SealedOutput, in_order};
 use super::reclaiming::visit_rows_of;
 use super::rules::Lifetime;
 use super::sources::CopySources;
-use super::work::{CopyJob, Edits, Ledger, Work};
+use super::work::{CatalogCache, CatalogEdits, CopyJob, MaintenanceContext};
 use crate::engine::batch_rows::{BatchId, key_of, log_of_id};
 use crate::engine::block_rows::{BlockRow, visit_block_rows};
 use crate::engine::blocks::SealedBlock;
 use crate::engine::catalog::FileRow;
-use crate::engine::inspection::{checked_batches, is_sound_batch};
+use crate::engine::inspection::{checked_batches, is_intact_batch};
 use crate::engine::value_format::{FileNumber, SEALED};
-use crate::engine::write::{StorageFailure, io_failed};
+use crate::engine::write::{StorageFailure, io_failure};
 use crate::keys::{Family, LogNumber};
 use ottla_base::ids::WallMillis;
 use ottla_base::sabotage::{self, RepairSabotage};
@@ -49,8 +49,8 @@ struct FileRewrite<'a> {
 /// Copies the live blocks of `files` into new files. A row with an unreadable block is left in place until it is
 /// repaired. Optional work yields to other work.
 pub(super) async fn rewrite(
-    work: &mut Work<'_>,
-    ledger: &mut Ledger,
+    work: &mut MaintenanceContext<'_>,
+    ledger: &mut CatalogCache,
     files: &[FileNumber],
 ) -> Result<(), StorageFailure> {
     let (logs, counted) = count(work, files)?;
@@ -64,7 +64,7 @@ pub(super) async fn rewrite(
     let is_sorting = files.iter().any(|file| file & SEALED == 0);
     let mut rewrite = FileRewrite { files, job, is_sorting, sources, output, expires_ms, end: None };
     for (file, _) in rows.iter().filter(|(file, row)| is_read_whole(ledger, *file, row)) {
-        if !rewrite.sources.prefetch(work, *file, &|work| job.must_give_way(work, is_sorting)).await? {
+        if !rewrite.sources.prefetch(work, *file, &|work| job.must_yield(work, is_sorting)).await? {
             return Ok(());
         }
     }
@@ -81,15 +81,18 @@ pub(super) async fn rewrite(
 }
 
 /// True if a file has so many small live blocks that it is read sequentially in full.
-pub(super) fn is_read_whole(ledger: &Ledger, file: FileNumber, row: &FileRow) -> bool {
+pub(super) fn is_read_whole(ledger: &CatalogCache, file: FileNumber, row: &FileRow) -> bool {
     (file & SEALED == 0 || ledger.fragments.contains_key(&file)) && row.live >= row.stored / 4
 }
 
 /// Returns the blocks of the files by log, and the files' rows with corrected counters. A counter that is too high
 /// would never reach zero.
-fn count(work: &Work<'_>, files: &[FileNumber]) -> Result<(BTreeMap<LogNumber, LogRanges>, Edits), StorageFailure> {
+fn count(
+    work: &MaintenanceContext<'_>,
+    files: &[FileNumber],
+) -> Result<(BTreeMap<LogNumber, LogRanges>, CatalogEdits), StorageFailure> {
     let mut logs = BTreeMap::<LogNumber, LogRanges>::new();
-    let mut counted = Edits::default();
+    let mut counted = CatalogEdits::default();
     for file in files {
         let mut live = 0;
         visit_rows_of(work, *file, &mut |listed, row| {
@@ -119,24 +122,24 @@ impl FileRewrite<'_> {
     /// Copies the rows in `ids`. Returns false if it yielded to other work.
     async fn copy_range(
         &mut self,
-        work: &mut Work<'_>,
-        ledger: &mut Ledger,
+        work: &mut MaintenanceContext<'_>,
+        ledger: &mut CatalogCache,
         mut ids: Range<BatchId>,
         group: FileGroup,
         lifetime: &Lifetime,
     ) -> Result<bool, StorageFailure> {
         while !ids.is_empty() {
             for row in next_rows(work, &mut ids)?.into_iter().filter(|row| self.files.contains(&row.file())) {
-                if self.job.must_give_way(work, self.is_sorting) {
+                if self.job.must_yield(work, self.is_sorting) {
                     return Ok(false);
                 }
                 let Some(read) = read(work, &mut self.sources, &row) else { continue };
                 self.output.prepare(work, ledger, group).await?;
                 let gap = self.end.replace(row.ids().end).map(|end| end..row.ids().start);
-                let gap = gap.filter(|_| self.output.has_room_in_block(work, &row.blocks()[0]));
+                let gap = gap.filter(|_| self.output.block_has_capacity(work, &row.blocks()[0]));
                 let follows = gap.map_or(Ok(false), |gap| is_empty(work, gap))?;
-                self.output.push_blocks(work, row, &read, follows).map_err(io_failed("write a data file"))?;
-                self.output.note_lifetime(work, lifetime);
+                self.output.push_blocks(work, row, &read, follows).map_err(io_failure("write a data file"))?;
+                self.output.record_lifetime(work, lifetime);
                 self.output.limit_expiry(self.expires_ms);
                 work.end_step().await?;
             }
@@ -146,7 +149,7 @@ impl FileRewrite<'_> {
 }
 
 /// Returns the first rows in `ids`, and advances `ids.start` past them.
-fn next_rows(work: &Work<'_>, ids: &mut Range<BatchId>) -> Result<Vec<BlockRow>, StorageFailure> {
+fn next_rows(work: &MaintenanceContext<'_>, ids: &mut Range<BatchId>) -> Result<Vec<BlockRow>, StorageFailure> {
     let mut rows = Vec::new();
     let mut blocks = 0;
     visit_block_rows(&*work.store.view()?, ids, &mut |row| {
@@ -155,25 +158,25 @@ fn next_rows(work: &Work<'_>, ids: &mut Range<BatchId>) -> Result<Vec<BlockRow>,
         blocks < STEP_BLOCKS
     })?;
     ids.start = rows.last().filter(|_| blocks >= STEP_BLOCKS).map_or(ids.end, |last| last.ids().end);
-    work.note_rows(rows.len());
+    work.record_rows(rows.len());
     Ok(rows)
 }
 
 /// The bytes of each block, and whether they are intact; `None` if a block cannot be read.
-fn read(work: &Work<'_>, sources: &mut CopySources, row: &BlockRow) -> Option<Vec<(Vec<u8>, bool)>> {
+fn read(work: &MaintenanceContext<'_>, sources: &mut CopySources, row: &BlockRow) -> Option<Vec<(Vec<u8>, bool)>> {
     let read = |block: &SealedBlock| {
-        let is_sound = |bytes: &[u8]| {
-            let is_fine = |(id, range)| !block.ids.contains(&id) || is_sound_batch(id, None, &bytes[range]);
+        let is_intact = |bytes: &[u8]| {
+            let is_fine = |(id, range)| !block.ids.contains(&id) || is_intact_batch(id, None, &bytes[range]);
             checked_batches(block, bytes).is_some_and(|batches| batches.into_iter().all(is_fine))
         };
-        let read = sources.read(work, block.place, &is_sound).map(|(bytes, is_sound)| (bytes.to_vec(), is_sound));
+        let read = sources.read(work, block.place, &is_intact).map(|(bytes, is_intact)| (bytes.to_vec(), is_intact));
         read.inspect_err(|failure| work.store.files.damage().report(block.place.file, &failure.0)).ok()
     };
     row.blocks().iter().map(read).collect()
 }
 
 /// True if no block and no unsealed batch lies in `gap`.
-fn is_empty(work: &Work<'_>, gap: Range<BatchId>) -> Result<bool, StorageFailure> {
+fn is_empty(work: &MaintenanceContext<'_>, gap: Range<BatchId>) -> Result<bool, StorageFailure> {
     if gap.is_empty() || sabotage::on_in_repair(RepairSabotage::MergedOverGap) {
         return Ok(true);
     }

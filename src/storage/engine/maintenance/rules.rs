@@ -80,7 +80,7 @@ impl Default for MaintenanceRules {
 /// Statistics of a data directory's files. The counters of bytes and rows written or read start when the directory is
 /// opened.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub struct StorageFigures {
+pub struct StorageStats {
     /// Bytes of the batches that were appended, and of those that were copied into sealed files.
     pub appended_bytes: u64,
     pub arranged_bytes: u64,

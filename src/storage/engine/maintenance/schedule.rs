@@ -11,37 +11,37 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::garbage::{GarbageJudge, RewriteReason, expires_soon};
+use super::garbage::{ReclaimPolicy, RewriteReason, expires_soon};
 use super::merging::{MergeScope, files_to_merge};
 use super::purging::Purge;
 use super::reclaiming::{apply_tombstones, delete_dead_files};
 use super::replacing::replace_damaged;
 use super::rewriting::{is_read_whole, rewrite};
 use super::sealing_schedule::SealingSchedule;
-use super::work::{Fragment, Ledger, Work};
+use super::work::{CatalogCache, Fragment, MaintenanceContext};
 use crate::engine::catalog::FileRow;
 use crate::engine::io_budget::IoClass;
 use crate::engine::value_format::FileNumber;
-use crate::engine::write::{StorageFailure, io_failed};
+use crate::engine::write::{StorageFailure, io_failure};
 use ottla_base::ids::WallMillis;
 
-/// The allowance grows by `1 / ALLOWANCE_SHARE` of the appended bytes, and by one file size per hour, up to two file
+/// The allowance grows by `1 / ALLOWANCE_DIVISOR` of the appended bytes, and by one file size per hour, up to two file
 /// sizes.
-const ALLOWANCE_SHARE: u64 = 32;
+const ALLOWANCE_DIVISOR: u64 = 32;
 /// The maximum delay before retrying a file that could not be rewritten.
 const POSTPONED_MS_MAX: u64 = 120_000;
 /// The minimum delay before rechecking a file that a backup has a hard link to.
-const LINKED_PAUSE_MS: i64 = 2000;
+const LINKED_RECHECK_MS: i64 = 2000;
 /// The maximum number of files that are rewritten together.
 const REWRITTEN_FILES_MAX: usize = 64;
 /// The minimum idle time after which sealing, or the load that prevented files from being sorted, is considered to have
 /// ended.
-const QUIET_MIN: Duration = Duration::from_secs(3);
+const IDLE_TIME_MIN: Duration = Duration::from_secs(3);
 
 /// The state that a data directory's storage maintenance keeps between runs.
 #[derive(Default)]
 pub(in crate::engine) struct StorageMaintenance {
-    ledger: Option<Ledger>,
+    ledger: Option<CatalogCache>,
     schedule: MaintenanceSchedule,
 }
 
@@ -73,42 +73,46 @@ impl StorageMaintenance {
     /// bytes of the files that are waiting to be sorted. It is also set before the first run, which may take long.
     pub(in crate::engine) async fn run(
         &mut self,
-        work: &mut Work<'_>,
+        work: &mut MaintenanceContext<'_>,
         unsorted_bytes: &AtomicU64,
     ) -> Result<bool, StorageFailure> {
         let may_arrange = work.rules.may_arrange;
         let scheduler = work.store.files.scheduler();
-        let publish = |ledger: &Ledger| {
+        let publish = |ledger: &CatalogCache| {
             let live = ledger.unsorted.values().filter(|_| may_arrange).map(|row| row.live);
             unsorted_bytes.store(live.sum(), Ordering::Relaxed);
         };
         let ledger = match &mut self.ledger {
             Some(ledger) => ledger,
             empty => {
-                let ledger = empty.insert(Ledger::load(work)?);
+                let ledger = empty.insert(CatalogCache::load(work)?);
                 publish(ledger);
                 self.schedule.sealing.is_suspect =
                     work.store.values.backlog().0.is_some_and(|file| file.values_bytes.is_none());
                 ledger
             }
         };
-        scheduler.set_reclaim_patience(Some(work.file_bytes()));
+        scheduler.set_reclaim_slack_bytes(Some(work.file_bytes()));
         let outcome = self.schedule.run(work, ledger).await;
-        scheduler.set_reclaim_patience(None);
+        scheduler.set_reclaim_slack_bytes(None);
         publish(ledger);
         work.store.is_reclaiming.fetch_and(!matches!(outcome, Ok(false)), Ordering::Relaxed);
         if outcome.is_err() {
             ledger.has_applied_tombstones = true;
-            self.schedule.sealing.forget_survey();
+            self.schedule.sealing.discard_survey();
         }
         outcome
     }
 }
 
 impl MaintenanceSchedule {
-    async fn run(&mut self, work: &mut Work<'_>, ledger: &mut Ledger) -> Result<bool, StorageFailure> {
+    async fn run(
+        &mut self,
+        work: &mut MaintenanceContext<'_>,
+        ledger: &mut CatalogCache,
+    ) -> Result<bool, StorageFailure> {
         work.store.files.scheduler().is_short_of_space.store(work.rules.is_short_of_space, Ordering::Relaxed);
-        self.follow_load(work, ledger)?;
+        self.adapt_to_load(work, ledger)?;
         // On a full disk, no range tombstone can be applied until this has freed some space.
         delete_dead_files(work, ledger).await?;
         if apply_tombstones(work, ledger).await? {
@@ -127,7 +131,7 @@ impl MaintenanceSchedule {
         work.class = IoClass::Reclaim;
         let has_sealed = self.sealing.run(work, ledger, self.purge.as_ref().is_some_and(Purge::needs_sealing)).await?;
         SealingSchedule::configure_write_queue(work);
-        work.store.files.scheduler().set_reclaim_patience(None);
+        work.store.files.scheduler().set_reclaim_slack_bytes(None);
         let is_idle = !has_sealed && !has_rewritten;
         let optional = self.optional_files(work, ledger, is_idle)?;
         Ok(self.rewrite(work, ledger, &optional, IoClass::Optional).await? || !is_idle)
@@ -136,8 +140,8 @@ impl MaintenanceSchedule {
     /// Rewrites `files`. Returns whether there were any.
     async fn rewrite(
         &mut self,
-        work: &mut Work<'_>,
-        ledger: &mut Ledger,
+        work: &mut MaintenanceContext<'_>,
+        ledger: &mut CatalogCache,
         files: &[FileNumber],
         class: IoClass,
     ) -> Result<bool, StorageFailure> {
@@ -154,16 +158,24 @@ impl MaintenanceSchedule {
     }
 
     /// Plans the sealing or the rewrite of the damaged files that no longer hold a damaged live batch.
-    async fn replace_damaged(&mut self, work: &mut Work<'_>, ledger: &mut Ledger) -> Result<(), StorageFailure> {
+    async fn replace_damaged(
+        &mut self,
+        work: &mut MaintenanceContext<'_>,
+        ledger: &mut CatalogCache,
+    ) -> Result<(), StorageFailure> {
         let replaceable = replace_damaged(work, ledger, ledger.has_applied_tombstones).await?;
         ledger.has_applied_tombstones = false;
         replaceable.due.iter().for_each(|file| _ = self.postponed.remove(file));
-        replaceable.unsealed.into_iter().for_each(|last| self.sealing.hurry(last, work.env.now()));
+        replaceable.unsealed.into_iter().for_each(|last| self.sealing.expedite(last, work.env.now()));
         Ok(())
     }
 
     /// Replenishes the allowance, and keeps as many spare files as the write queue needs until more files are sealed.
-    fn follow_load(&mut self, work: &Work<'_>, ledger: &mut Ledger) -> Result<(), StorageFailure> {
+    fn adapt_to_load(
+        &mut self,
+        work: &MaintenanceContext<'_>,
+        ledger: &mut CatalogCache,
+    ) -> Result<(), StorageFailure> {
         SealingSchedule::configure_write_queue(work);
         let now = work.env.now();
         let appended = work.store.appended_bytes();
@@ -172,7 +184,7 @@ impl MaintenanceSchedule {
         let elapsed = (now - then).as_secs_f64();
         let delay = work.rules.seal_delay.as_secs_f64().max(1.0);
         if elapsed >= delay / 6.0 {
-            let earned = (appended - before) / ALLOWANCE_SHARE + (elapsed / 3600.0 * file_bytes as f64) as u64;
+            let earned = (appended - before) / ALLOWANCE_DIVISOR + (elapsed / 3600.0 * file_bytes as f64) as u64;
             self.spent = self.spent.saturating_sub(earned);
             self.load = Some((now, appended));
             let per_delay = ((appended - before) as f64 / elapsed * delay) as u64;
@@ -187,7 +199,7 @@ impl MaintenanceSchedule {
         while work.store.values.spares() > ledger.spares_wanted
             && let Some(spare) = work.store.values.take_spare()
         {
-            work.store.files.remove_spare(spare).map_err(io_failed("delete a file"))?;
+            work.store.files.remove_spare(spare).map_err(io_failure("delete a file"))?;
         }
         if work.is_saturated() || work.has_busy_readers() || self.last_pressure.is_none() {
             self.last_pressure = Some(now);
@@ -197,9 +209,14 @@ impl MaintenanceSchedule {
     }
 
     /// The files to rewrite now to reclaim their dead bytes, ordered by urgency, then by the least data to copy.
-    fn files_to_rewrite(&mut self, work: &Work<'_>, ledger: &Ledger, is_optional: bool) -> Vec<FileNumber> {
+    fn files_to_rewrite(
+        &mut self,
+        work: &MaintenanceContext<'_>,
+        ledger: &CatalogCache,
+        is_optional: bool,
+    ) -> Vec<FileNumber> {
         let dead_bytes = work.figures.lock().dead_bytes;
-        let mut judge = GarbageJudge {
+        let mut judge = ReclaimPolicy {
             rules: work.rules,
             now_ms: work.env.wall_ms(),
             file_bytes: work.file_bytes(),
@@ -208,7 +225,7 @@ impl MaintenanceSchedule {
             is_saturated: work.is_saturated(),
             is_space_wanted: work.is_space_wanted(),
         };
-        let is_purged = |file: &FileNumber| self.purge.as_ref().is_some_and(|purge| purge.needs_rewritten(*file));
+        let is_purged = |file: &FileNumber| self.purge.as_ref().is_some_and(|purge| purge.needs_rewrite(*file));
         // Optional work often yields. That must not delay a deadline, a purge, or the freeing of space.
         let is_postponed =
             |file| self.postponed.get(file).is_some_and(|(_, by)| is_optional || *by != IoClass::Optional);
@@ -239,9 +256,9 @@ impl MaintenanceSchedule {
                 false => bytes + read_bytes <= job_bytes,
             };
             if is_chosen && fits && files.len() < REWRITTEN_FILES_MAX {
-                if !is_purged(file) && is_kept_by_backup(work, ledger, *file, judge.is_late(row)) {
+                if !is_purged(file) && is_pinned_by_backup(work, ledger, *file, judge.is_late(row)) {
                     // The more such files there are, the less often each is checked.
-                    let pause_ms = LINKED_PAUSE_MS + 10 * self.postponed.len() as i64;
+                    let pause_ms = LINKED_RECHECK_MS + 10 * self.postponed.len() as i64;
                     self.postponed.insert(*file, (judge.now_ms + pause_ms, IoClass::Reclaim));
                     continue;
                 }
@@ -258,8 +275,8 @@ impl MaintenanceSchedule {
     /// merge within a tier.
     fn optional_files(
         &mut self,
-        work: &Work<'_>,
-        ledger: &mut Ledger,
+        work: &MaintenanceContext<'_>,
+        ledger: &mut CatalogCache,
         is_idle: bool,
     ) -> Result<Vec<FileNumber>, StorageFailure> {
         if work.rules.is_short_of_space || self.purge.is_some() || !ledger.sealing.is_converted {
@@ -267,7 +284,7 @@ impl MaintenanceSchedule {
         }
         let has_room = is_idle && !work.is_saturated() && !work.has_busy_readers();
         let now = work.env.now();
-        let quiet = work.rules.seal_delay.max(QUIET_MIN);
+        let quiet = work.rules.seal_delay.max(IDLE_TIME_MIN);
         let bytes_max = if work.is_saturated() { work.file_bytes() / 4 } else { job_bytes_max(work) };
         if std::mem::take(&mut ledger.has_new_fragments) {
             self.last_fragment = Some(now);
@@ -277,7 +294,7 @@ impl MaintenanceSchedule {
             self.merge_bytes_tried = bytes_max;
         }
         let is_allowed =
-            |ledger: &Ledger, file| !self.postponed.contains_key(&file) && !work.is_costly_to_copy(ledger, file);
+            |ledger: &CatalogCache, file| !self.postponed.contains_key(&file) && !work.is_costly_to_copy(ledger, file);
         while let Some(&tier) = ledger.changed_tiers.first() {
             let is_allowed = |file| is_allowed(ledger, file);
             if let Some((files, _)) = files_to_merge(work, ledger, MergeScope::Tier(tier), &is_allowed, bytes_max)? {
@@ -308,14 +325,14 @@ impl MaintenanceSchedule {
 
 /// True if a file is not rewritten because a backup has a hard link to it: the copy would use space and free none. An
 /// overdue file (`is_late`) is still rewritten while the disk has space to spare, and a damaged file always is.
-fn is_kept_by_backup(work: &Work<'_>, ledger: &Ledger, file: FileNumber, is_late: bool) -> bool {
+fn is_pinned_by_backup(work: &MaintenanceContext<'_>, ledger: &CatalogCache, file: FileNumber, is_late: bool) -> bool {
     let files = &work.store.files;
     !files.damage().contains(file) && if is_late { work.is_costly_to_copy(ledger, file) } else { files.is_linked(file) }
 }
 
 /// The maximum bytes of one rewrite. Sealing waits for the rewrite, so the batches that arrive in the meantime must fit
 /// into memory.
-fn job_bytes_max(work: &Work<'_>) -> u64 {
+fn job_bytes_max(work: &MaintenanceContext<'_>) -> u64 {
     if work.is_saturated() {
         return work.file_bytes().min(work.rules.room_bytes);
     }
@@ -327,7 +344,11 @@ fn job_bytes_max(work: &Work<'_>) -> u64 {
 
 /// The newest files that are waiting to be sorted, because they will live longest. While producers are busy, files that
 /// expire soon are skipped.
-fn files_to_sort(work: &Work<'_>, ledger: &Ledger, is_allowed: &dyn Fn(FileNumber) -> bool) -> Vec<FileNumber> {
+fn files_to_sort(
+    work: &MaintenanceContext<'_>,
+    ledger: &CatalogCache,
+    is_allowed: &dyn Fn(FileNumber) -> bool,
+) -> Vec<FileNumber> {
     let now_ms = work.env.wall_ms();
     let is_busy = work.is_busy();
     let mut left = job_bytes_max(work);

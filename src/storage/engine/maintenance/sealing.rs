@@ -10,20 +10,20 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
-use super::in_place::{InPlaceFiles, StayingFile};
+use super::in_place::{InPlaceCandidate, InPlaceFiles};
 use super::output::{SealedOutput, in_order};
-use super::placement::{FilePlacement, Placing, StayReason, busy_shares, is_most};
+use super::placement::{FilePlacement, InPlaceReason, PlacementContext, busy_shares, is_most};
 use super::rules::Lifetimes;
 use super::sources::CopySources;
-use super::survey::{Holdings, IN_ROWS, LogShare, Sealable, SealableRows};
-use super::work::{CopyJob, Ledger, Work};
+use super::survey::{IN_ROWS, LogShare, SealableBatch, SealableRows, UnsealedSurvey};
+use super::work::{CatalogCache, CopyJob, MaintenanceContext};
 use crate::engine::batch_rows::{BatchFrame, BatchId, BatchRow, ID_END, key_of, log_of_id};
 use crate::engine::blocks::BLOCK_BYTES_MAX;
-use crate::engine::inspection::is_sound_batch;
+use crate::engine::inspection::is_intact_batch;
 use crate::engine::io_budget::IoClass;
-use crate::engine::value_format::{FileNumber, ValuePlace};
+use crate::engine::value_format::{FileNumber, ValueLocation};
 use crate::engine::values::UnsealedFile;
-use crate::engine::write::{StorageFailure, io_failed};
+use crate::engine::write::{StorageFailure, io_failure};
 use crate::keys::LogNumber;
 use ottla_base::sabotage;
 
@@ -43,28 +43,28 @@ struct SealingWindow {
 /// Seals `files`, the oldest unsealed ones, and deletes those that were copied. If `is_needed` is set, the copy keeps
 /// the I/O class of `work` instead of running as optional work.
 pub(super) async fn seal_files(
-    work: &mut Work<'_>,
-    ledger: &mut Ledger,
+    work: &mut MaintenanceContext<'_>,
+    ledger: &mut CatalogCache,
     files: &[UnsealedFile],
     is_needed: bool,
-    holdings: &mut Holdings,
+    holdings: &mut UnsealedSurvey,
 ) -> Result<(), StorageFailure> {
     let mut sources = CopySources::default();
     sources.held = files.iter().map(|file| (file.number, work.store.held.take(file.number))).collect();
     let mut window = SealingWindow::plan(work, ledger, files, holdings, &sources);
     if !window.copy(work, ledger, sources, is_needed).await? {
         for SealingFile { placement, .. } in window.files.values_mut().filter(|it| it.is_copied_whole()) {
-            *placement = FilePlacement::InPlace { reason: StayReason::Saturated, copied: BTreeSet::new() };
+            *placement = FilePlacement::InPlace { reason: InPlaceReason::Saturated, copied: BTreeSet::new() };
         }
     }
-    work.store.held.set_skipped(window.logs_that_stay());
+    work.store.held.set_skipped(window.in_place_logs());
     let mut in_place = InPlaceFiles::default();
     let mut copied = Vec::new();
     for SealingFile { file, shares, placement } in window.files.values() {
         match placement {
             FilePlacement::Copied { .. } => copied.push(*file),
             FilePlacement::InPlace { reason, .. } => {
-                let staying = StayingFile { file, shares, is_unsorted: *reason != StayReason::Needless };
+                let staying = InPlaceCandidate { file, shares, is_unsorted: *reason != InPlaceReason::Needless };
                 in_place.add(work, ledger, staying, &window.lifetimes).await?;
             }
         }
@@ -89,10 +89,10 @@ impl SealingFile {
 
 impl SealingWindow {
     fn plan(
-        work: &Work<'_>,
-        ledger: &Ledger,
+        work: &MaintenanceContext<'_>,
+        ledger: &CatalogCache,
         files: &[UnsealedFile],
-        holdings: &mut Holdings,
+        holdings: &mut UnsealedSurvey,
         sources: &CopySources,
     ) -> SealingWindow {
         let lifetimes = (work.rules.lifetimes)();
@@ -109,7 +109,7 @@ impl SealingWindow {
                 (0..=work.rules.reclaim_delay_max.as_millis() as i64 / 4 * 3).contains(&lifetime.retention_ms);
             is_brief.then_some(work.store.tail_reads.take(*log, *bytes))
         };
-        let placing = Placing {
+        let placing = PlacementContext {
             rules: work.rules,
             lifetimes: &lifetimes,
             file_bytes: work.file_bytes(),
@@ -122,7 +122,7 @@ impl SealingWindow {
             let shares = holdings.shares.remove(&file.number).unwrap_or_default();
             let is_costly = || ledger.sealing.is_converted && work.is_costly_to_copy(ledger, file.number);
             let placement = match !shares.is_empty() && (ledger.unreadable.contains(&file.number) || is_costly()) {
-                true => FilePlacement::InPlace { reason: StayReason::Needless, copied: BTreeSet::new() },
+                true => FilePlacement::InPlace { reason: InPlaceReason::Needless, copied: BTreeSet::new() },
                 false => placing.place(&shares, &sources.held[&file.number]),
             };
             (file.number, SealingFile { file: *file, shares, placement })
@@ -144,8 +144,8 @@ impl SealingWindow {
     /// Copies what does not stay in place. Returns false if that fell behind the producers, and was abandoned.
     async fn copy(
         &self,
-        work: &mut Work<'_>,
-        ledger: &mut Ledger,
+        work: &mut MaintenanceContext<'_>,
+        ledger: &mut CatalogCache,
         mut sources: CopySources,
         is_needed: bool,
     ) -> Result<bool, StorageFailure> {
@@ -159,7 +159,7 @@ impl SealingWindow {
         let may_abandon = whole.iter().any(is_optional) && whole.iter().all(|it| is_optional(it) || is_small(it));
         work.class = if may_abandon && !is_needed { IoClass::Optional } else { work.class };
         let job = CopyJob::begin(work, logs.values().map(|(_, bytes)| bytes).sum());
-        let is_behind = |work: &Work<'_>| may_abandon && job.shows_saturation(work);
+        let is_behind = |work: &MaintenanceContext<'_>| may_abandon && job.shows_saturation(work);
         for SealingFile { file, shares, .. } in &whole {
             let held = &sources.held[&file.number];
             let missing: u64 = shares.iter().map(|share| share.bytes.saturating_sub(held.bytes_of(share.log()))).sum();
@@ -181,7 +181,7 @@ impl SealingWindow {
                     }
                     output.prepare(work, ledger, group).await?;
                     copy(work, ledger, &mut sources, &mut output, run)?;
-                    output.note_lifetime(work, &lifetime);
+                    output.record_lifetime(work, &lifetime);
                     work.end_step().await?;
                 }
             }
@@ -194,10 +194,10 @@ impl SealingWindow {
     }
 
     /// The logs that need not be held in memory, judging by the newest file.
-    fn logs_that_stay(&self) -> BTreeSet<LogNumber> {
+    fn in_place_logs(&self) -> BTreeSet<LogNumber> {
         match self.files.values().rfind(|file| !file.shares.is_empty()) {
             Some(SealingFile { shares, placement: FilePlacement::InPlace { reason, copied }, .. })
-                if *reason != StayReason::NotHeld =>
+                if *reason != InPlaceReason::NotHeld =>
             {
                 busy_shares(shares).map(LogShare::log).filter(|log| !copied.contains(log)).collect()
             }
@@ -206,7 +206,7 @@ impl SealingWindow {
     }
 
     /// Fails if a row still points to a file that is about to be deleted.
-    fn check_copied(&self, work: &Work<'_>) -> Result<(), StorageFailure> {
+    fn check_copied(&self, work: &MaintenanceContext<'_>) -> Result<(), StorageFailure> {
         for (ids, _) in self.logs(|file, _| file.is_copied_whole()).into_values() {
             let mut rows = SealableRows::new(ids);
             while let Some(left) =
@@ -227,8 +227,8 @@ impl SealingWindow {
 
 /// Removes closed value files that no row points to.
 pub(super) async fn remove_value_files(
-    work: &mut Work<'_>,
-    ledger: &Ledger,
+    work: &mut MaintenanceContext<'_>,
+    ledger: &CatalogCache,
     files: &[UnsealedFile],
 ) -> Result<(), StorageFailure> {
     if !files.is_empty() && !sabotage::on(sabotage::DeletedUnflushed) {
@@ -243,8 +243,8 @@ pub(super) async fn remove_value_files(
 
 /// Seals some of the batches that storage format 1 stores inline in their rows. Returns true if none is left.
 pub(super) async fn seal_rows(
-    work: &mut Work<'_>,
-    ledger: &mut Ledger,
+    work: &mut MaintenanceContext<'_>,
+    ledger: &mut CatalogCache,
     shares: &mut Vec<LogShare>,
 ) -> Result<bool, StorageFailure> {
     let lifetimes = (work.rules.lifetimes)();
@@ -262,7 +262,7 @@ pub(super) async fn seal_rows(
             for run in runs(&batches) {
                 output.prepare(work, ledger, group).await?;
                 copy(work, ledger, &mut sources, &mut output, run)?;
-                output.note_lifetime(work, &lifetime);
+                output.record_lifetime(work, &lifetime);
                 left = left.saturating_sub(run[0].row.bytes());
             }
             work.end_step().await?;
@@ -283,11 +283,11 @@ pub(super) async fn seal_rows(
 }
 
 /// Splits batches into contiguous runs that are no larger than a block.
-fn runs(mut batches: &[Sealable]) -> impl Iterator<Item = &[Sealable]> + Send {
+fn runs(mut batches: &[SealableBatch]) -> impl Iterator<Item = &[SealableBatch]> + Send {
     std::iter::from_fn(move || {
         let mut last = batches.first()?.row.place();
         let limit = last.map_or(0, |first| first.at + BLOCK_BYTES_MAX);
-        let is_next = |next: &&Sealable| match (std::mem::replace(&mut last, next.row.place()), last) {
+        let is_next = |next: &&SealableBatch| match (std::mem::replace(&mut last, next.row.place()), last) {
             (Some(last), Some(next)) => last.file == next.file && last.end() == next.at && next.end() <= limit,
             _ => false,
         };
@@ -298,11 +298,11 @@ fn runs(mut batches: &[Sealable]) -> impl Iterator<Item = &[Sealable]> + Send {
 }
 
 fn copy(
-    work: &Work<'_>,
-    ledger: &mut Ledger,
+    work: &MaintenanceContext<'_>,
+    ledger: &mut CatalogCache,
     sources: &mut CopySources,
     output: &mut SealedOutput,
-    run: &[Sealable],
+    run: &[SealableBatch],
 ) -> Result<(), StorageFailure> {
     let parts = || {
         run.iter().scan(0, |at, batch| {
@@ -310,25 +310,25 @@ fn copy(
             Some((batch, from..*at))
         })
     };
-    let failed = io_failed("write a data file");
+    let failed = io_failure("write a data file");
     let place = match &run[0].row {
         BatchRow::Inline(batch) => return output.push_row(work, &run[0], batch).map_err(failed),
-        BatchRow::At(first, _) => ValuePlace { length: run.iter().map(|it| it.row.bytes() as u32).sum(), ..*first },
+        BatchRow::At(first, _) => ValueLocation { length: run.iter().map(|it| it.row.bytes() as u32).sum(), ..*first },
     };
     // Held batches have never left memory, so their CRCs are not recomputed.
     let held = sources.held.get(&place.file).and_then(|held| held.starting_at(place.at).get(..run.len()));
-    let is_same = |(it, (at, bytes)): (&Sealable, &(u64, Bytes))| {
-        let place = ValuePlace { at: *at, length: bytes.len() as u32, ..place };
+    let is_same = |(it, (at, bytes)): (&SealableBatch, &(u64, Bytes))| {
+        let place = ValueLocation { at: *at, length: bytes.len() as u32, ..place };
         it.row.place() == Some(place) && it.row.frame().is_some_and(|own| BatchFrame::of(it.id, bytes) == Some(own))
     };
     if let Some(held) = held.filter(|held| run.iter().zip(*held).all(is_same)) {
         return run.iter().zip(held).try_for_each(|(it, (_, bytes))| output.push_row(work, it, bytes)).map_err(failed);
     }
-    let is_sound = |bytes: &[u8]| parts().all(|(it, range)| is_sound_batch(it.id, it.row.frame(), &bytes[range]));
-    let (bytes, is_sound) = sources.read(work, place, &is_sound).inspect_err(|failure| {
+    let is_intact = |bytes: &[u8]| parts().all(|(it, range)| is_intact_batch(it.id, it.row.frame(), &bytes[range]));
+    let (bytes, is_intact) = sources.read(work, place, &is_intact).inspect_err(|failure| {
         ledger.unreadable.insert(place.file);
         work.store.files.damage().report(place.file, &failure.0);
     })?;
-    output.has_damage |= !is_sound;
+    output.has_damage |= !is_intact;
     parts().try_for_each(|(batch, range)| output.push_row(work, batch, &bytes[range])).map_err(failed)
 }

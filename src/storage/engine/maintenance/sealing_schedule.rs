@@ -12,16 +12,16 @@ use tokio::time::Instant;
 use super::placement::busy_logs;
 use super::reclaiming::apply_tombstones;
 use super::sealing::{remove_value_files, seal_files, seal_rows};
-use super::survey::{Holdings, IN_ROWS, survey};
-use super::work::{Edits, Ledger, Work};
+use super::survey::{IN_ROWS, UnsealedSurvey, survey};
+use super::work::{CatalogCache, CatalogEdits, MaintenanceContext};
 use crate::engine::held::HoldLimits;
 use crate::engine::io_budget::IoClass;
 use crate::engine::value_format::FileNumber;
 use crate::engine::values::UnsealedFile;
 use crate::engine::write::StorageFailure;
 
-/// Searching the unsealed batches for deletions takes at most `1 / SURVEY_SHARE` of the time.
-const SURVEY_SHARE: u32 = 50;
+/// Searching the unsealed batches for deletions takes at most `1 / SURVEY_TIME_DIVISOR` of the time.
+const SURVEY_TIME_DIVISOR: u32 = 50;
 /// Held batches are dropped if their file has not filled in this time.
 const HELD_TIME_MAX: Duration = Duration::from_secs(60);
 /// A window that is read back from disk is just large enough to give each log a run of this size, but is at least
@@ -34,7 +34,7 @@ const WINDOWS_MAX: usize = 8;
 #[derive(Default)]
 pub(super) struct SealingSchedule {
     /// The last survey, for the files that have not been sealed since.
-    holdings: Holdings,
+    last_survey: UnsealedSurvey,
     /// Whether unsealed batches may have been deleted since the last survey for deletions, and the earliest time for
     /// the next one.
     pub is_suspect: bool,
@@ -60,8 +60,8 @@ impl SealingSchedule {
     /// all files.
     pub(super) async fn run(
         &mut self,
-        work: &mut Work<'_>,
-        ledger: &mut Ledger,
+        work: &mut MaintenanceContext<'_>,
+        ledger: &mut CatalogCache,
         is_purged: bool,
     ) -> Result<bool, StorageFailure> {
         let may_survey = work.rules.is_short_of_space || self.next_survey.is_none_or(|at| at <= work.env.now());
@@ -86,19 +86,19 @@ impl SealingSchedule {
     }
 
     /// Schedules the files up to `last` to be sealed now.
-    pub(super) fn hurry(&mut self, last: FileNumber, now: Instant) {
+    pub(super) fn expedite(&mut self, last: FileNumber, now: Instant) {
         self.erasure = Some((self.erasure.map_or(last, |(planned, _)| planned.max(last)), now));
     }
 
     /// Discards the survey after a failure, because range tombstones may have been applied, and the surveyed files may
     /// be partly sealed.
-    pub(super) fn forget_survey(&mut self) {
+    pub(super) fn discard_survey(&mut self) {
         self.is_suspect = true;
-        self.holdings = Holdings::default();
+        self.last_survey = UnsealedSurvey::default();
     }
 
     /// Tells the write queue which batches to hold in memory, and whether the disk has bandwidth to spare.
-    pub(super) fn configure_write_queue(work: &Work<'_>) {
+    pub(super) fn configure_write_queue(work: &MaintenanceContext<'_>) {
         let store = work.store;
         let is_saturated = work.is_saturated();
         let is_busy = work.is_busy();
@@ -113,20 +113,24 @@ impl SealingSchedule {
         if store.values.is_saturated.swap(is_saturated, Ordering::Relaxed) && !is_saturated && is_busy && holds {
             // The next attempt to sort needs a file that is held from its start.
             store.held.set_skipped(Default::default());
-            store.values.want_roll();
+            store.values.request_roll();
         }
     }
 
     /// Deletes the unsealed files without live batches, and plans the sealing of those with deleted ones.
-    async fn find_deleted(&mut self, work: &mut Work<'_>, ledger: &Ledger) -> Result<(), StorageFailure> {
+    async fn find_deleted(
+        &mut self,
+        work: &mut MaintenanceContext<'_>,
+        ledger: &CatalogCache,
+    ) -> Result<(), StorageFailure> {
         let begun = work.env.now();
         let files = work.store.values.unsealed();
         let Some((last, closed)) = files.split_last() else { return Ok(()) };
-        self.holdings = survey(work, last.end()).await?;
+        self.last_survey = survey(work, last.end()).await?;
         let now = work.env.now();
         self.is_suspect = false;
-        self.next_survey = Some(now + (now - begun) * SURVEY_SHARE);
-        let live = |file: &UnsealedFile| self.holdings.live.get(&file.number).copied().unwrap_or(0);
+        self.next_survey = Some(now + (now - begun) * SURVEY_TIME_DIVISOR);
+        let live = |file: &UnsealedFile| self.last_survey.live.get(&file.number).copied().unwrap_or(0);
         let (dead, mut kept): (Vec<_>, Vec<_>) = closed.iter().copied().partition(|file| live(file) == 0);
         kept.push(*last);
         let stored = |file: &UnsealedFile| file.values_bytes.unwrap_or(file.bytes);
@@ -138,7 +142,7 @@ impl SealingSchedule {
         } else if dead_bytes >= (stored_bytes / 4).max(work.file_bytes() / 64) {
             Some(work.rules.seal_delay / 6)
         } else {
-            (dead_bytes > 0 || work.store.values.has_old_bytes()).then(|| 2 * work.rules.seal_delay)
+            (dead_bytes > 0 || work.store.values.has_stale_bytes()).then(|| 2 * work.rules.seal_delay)
         };
         if let Some(at) = wait.map(|wait| now + wait.min(work.rules.reclaim_delay_max)) {
             self.erasure = Some((last.number, self.erasure.map_or(at, |(_, planned)| planned.min(at))));
@@ -146,7 +150,7 @@ impl SealingSchedule {
         remove_value_files(work, ledger, &dead).await
     }
 
-    fn due(&mut self, work: &Work<'_>, ledger: &Ledger, is_purged: bool) -> Option<SealingTrigger> {
+    fn due(&mut self, work: &MaintenanceContext<'_>, ledger: &CatalogCache, is_purged: bool) -> Option<SealingTrigger> {
         let (Some(oldest), bytes) = work.store.values.backlog() else { return None };
         let now = work.env.now();
         let active = work.store.values.end().file;
@@ -158,7 +162,7 @@ impl SealingSchedule {
             && bytes >= work.file_bytes() / if self.has_remainder { 64 } else { 4 };
         let is_worthwhile = (is_old && bytes >= work.file_bytes() / 8) || is_after_burst || work.rules.seals_all;
         // A reused file contains stale bytes until it is closed.
-        let is_wanted = (has_batches && is_worthwhile) || (is_old && work.store.values.has_old_bytes());
+        let is_wanted = (has_batches && is_worthwhile) || (is_old && work.store.values.has_stale_bytes());
         let is_needed = is_purged || !ledger.sealing.is_converted || self.erasure.is_some_and(|(_, at)| at <= now);
         let is_early = work.seals_early() && oldest.number < active;
         if is_needed {
@@ -173,8 +177,8 @@ impl SealingSchedule {
     /// Seals the oldest files. Returns false if there is not enough free space, or if the files should wait.
     async fn seal(
         &mut self,
-        work: &mut Work<'_>,
-        ledger: &mut Ledger,
+        work: &mut MaintenanceContext<'_>,
+        ledger: &mut CatalogCache,
         trigger: SealingTrigger,
     ) -> Result<bool, StorageFailure> {
         let files = work.store.values.unsealed();
@@ -186,8 +190,8 @@ impl SealingSchedule {
         let is_last_wanted = trigger != SealingTrigger::Closed
             && (files.len() == 1 || closed_bytes < work.window_bytes().min(4 * work.file_bytes()));
         if !seals_rows && is_last_wanted && work.rules.room_bytes >= work.file_bytes() / 8 {
-            work.store.values.want_roll();
-            work.commit(ledger, Edits::default()).await?;
+            work.store.values.request_roll();
+            work.commit(ledger, CatalogEdits::default()).await?;
         }
         let files = work.store.values.unsealed();
         let Some((last, closed)) = files.split_last() else { return Ok(false) };
@@ -201,15 +205,15 @@ impl SealingSchedule {
             false if needs_oldest => closed.first().map_or(IN_ROWS, |file| file.number),
             false => last.number - 1,
         };
-        if self.holdings.shares_end <= needed_end {
-            self.holdings = survey(work, last.end()).await?;
+        if self.last_survey.shares_end <= needed_end {
+            self.last_survey = survey(work, last.end()).await?;
         }
         if seals_rows {
             return self.convert(work, ledger).await;
         }
         let taken = self.window(work, ledger, closed);
         let newest = taken.iter().rfind(|file| file.bytes >= work.file_bytes() / 8);
-        if let Some(shares) = newest.and_then(|file| self.holdings.shares.get(&file.number)) {
+        if let Some(shares) = newest.and_then(|file| self.last_survey.shares.get(&file.number)) {
             work.store.capacity.lock().busy_logs = busy_logs(shares);
         }
         if trigger == SealingTrigger::Closed && !work.is_saturated() && !work.sorts_from_memory() {
@@ -219,20 +223,25 @@ impl SealingSchedule {
         // Data that cannot stay in place must not fall behind indefinitely.
         let is_late = taken.first().is_some_and(|file| work.env.now() >= file.begun + 3 * work.rules.seal_delay);
         work.class = if is_late && ledger.sealing.is_converted { IoClass::Immediate } else { work.class };
-        seal_files(work, ledger, &taken, trigger == SealingTrigger::Needed, &mut self.holdings).await?;
-        taken.iter().for_each(|file| _ = self.holdings.live.remove(&file.number));
+        seal_files(work, ledger, &taken, trigger == SealingTrigger::Needed, &mut self.last_survey).await?;
+        taken.iter().for_each(|file| _ = self.last_survey.live.remove(&file.number));
         Ok(!taken.is_empty())
     }
 
     /// The oldest of the `closed` files that are sealed together.
-    fn window(&self, work: &Work<'_>, ledger: &Ledger, closed: &[UnsealedFile]) -> Vec<UnsealedFile> {
-        let live = |file: &UnsealedFile| self.holdings.live.get(&file.number).copied().unwrap_or(0);
-        let surveyed = closed.iter().take_while(|file| file.number < self.holdings.shares_end);
+    fn window(
+        &self,
+        work: &MaintenanceContext<'_>,
+        ledger: &CatalogCache,
+        closed: &[UnsealedFile],
+    ) -> Vec<UnsealedFile> {
+        let live = |file: &UnsealedFile| self.last_survey.live.get(&file.number).copied().unwrap_or(0);
+        let surveyed = closed.iter().take_while(|file| file.number < self.last_survey.shares_end);
         let mut taken = Vec::new();
         let mut bytes = 0;
         let mut logs = 0;
         for file in surveyed.take_while(|file| ledger.sealing.is_converted || file.values_bytes.is_none()) {
-            logs = self.holdings.shares.get(&file.number).map_or(0, Vec::len).max(logs);
+            logs = self.last_survey.shares.get(&file.number).map_or(0, Vec::len).max(logs);
             // Filling and freeing much of the page cache stalls commits.
             let wanted = (logs as u64 * READ_BACK_RUN_BYTES).max(READ_BACK_BYTES_MIN);
             // A file without live batches is only deleted, and the others are read whole.
@@ -249,14 +258,18 @@ impl SealingSchedule {
 
     /// Seals some of the batches that are stored inline in their rows. After the last one, records that the conversion
     /// is complete.
-    async fn convert(&mut self, work: &mut Work<'_>, ledger: &mut Ledger) -> Result<bool, StorageFailure> {
-        let shares = self.holdings.shares.entry(IN_ROWS).or_default();
+    async fn convert(
+        &mut self,
+        work: &mut MaintenanceContext<'_>,
+        ledger: &mut CatalogCache,
+    ) -> Result<bool, StorageFailure> {
+        let shares = self.last_survey.shares.entry(IN_ROWS).or_default();
         if !shares.is_empty() && work.rules.room_bytes < work.file_bytes() / 8 {
             return Ok(false);
         }
         if seal_rows(work, ledger, shares).await? {
             ledger.sealing.is_converted = true;
-            work.commit(ledger, Edits { ops: vec![ledger.sealing.put()], ..Edits::default() }).await?;
+            work.commit(ledger, CatalogEdits { ops: vec![ledger.sealing.put()], ..CatalogEdits::default() }).await?;
             work.figures.lock().is_converting = false;
             let directory = work.store.files.folder().parent().unwrap_or(work.store.files.folder());
             tracing::info!(directory = %directory.display(), "log directory converted to storage format 2");

@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
-use super::work::Work;
+use super::work::MaintenanceContext;
 use crate::engine::disk::{DiskFile, OpenMode};
 use crate::engine::held::HeldFile;
 use crate::engine::io_budget::IoClass;
-use crate::engine::value_format::{FileNumber, ValuePlace};
+use crate::engine::value_format::{FileNumber, ValueLocation};
 use crate::engine::watched_file::WatchedFile;
 use crate::engine::write::StorageFailure;
 
@@ -34,9 +34,9 @@ impl CopySources {
     /// separately. Returns false if `is_abandoned` has stopped the prefetch.
     pub(super) async fn prefetch(
         &mut self,
-        work: &mut Work<'_>,
+        work: &mut MaintenanceContext<'_>,
         number: FileNumber,
-        is_abandoned: &(dyn Fn(&Work<'_>) -> bool + Sync),
+        is_abandoned: &(dyn Fn(&MaintenanceContext<'_>) -> bool + Sync),
     ) -> Result<bool, StorageFailure> {
         // Errors are ignored, because only the batches have to be readable.
         let Ok((length, file)) = open(&mut self.files, work, number).and_then(|file| Ok((file.length()?, file))) else {
@@ -53,13 +53,13 @@ impl CopySources {
         Ok(true)
     }
 
-    /// Reads the bytes at `place`, and returns whether `is_sound` accepts them. If it rejects them, they are read once
+    /// Reads the bytes at `place`, and returns whether `is_intact` accepts them. If it rejects them, they are read once
     /// more from disk.
     pub(super) fn read(
         &mut self,
-        work: &Work<'_>,
-        place: ValuePlace,
-        is_sound: &dyn Fn(&[u8]) -> bool,
+        work: &MaintenanceContext<'_>,
+        place: ValueLocation,
+        is_intact: &dyn Fn(&[u8]) -> bool,
     ) -> Result<(&[u8], bool), StorageFailure> {
         let failed = |error| StorageFailure(format!("{}: {error}", work.store.files.path(place.file).display()));
         let class = if self.prefetched.contains(&place.file) { IoClass::Immediate } else { work.class };
@@ -67,11 +67,11 @@ impl CopySources {
         self.bytes.resize(self.bytes.len().max(place.length as usize), 0);
         let bytes = &mut self.bytes[..place.length as usize];
         class.run(|| file.read_exact(bytes, place.at)).map_err(failed)?;
-        if is_sound(bytes) {
+        if is_intact(bytes) {
             return Ok((bytes, true));
         }
         file.forget_cached().and_then(|()| file.read_exact(bytes, place.at)).map_err(failed)?;
-        Ok((bytes, is_sound(bytes)))
+        Ok((bytes, is_intact(bytes)))
     }
 }
 
@@ -82,7 +82,7 @@ impl Drop for CopySources {
     }
 }
 
-fn open(files: &mut SourceHandles, work: &Work<'_>, number: FileNumber) -> io::Result<Arc<WatchedFile>> {
+fn open(files: &mut SourceHandles, work: &MaintenanceContext<'_>, number: FileNumber) -> io::Result<Arc<WatchedFile>> {
     if let Some(file) = files.get(&number) {
         return Ok(file.clone());
     }

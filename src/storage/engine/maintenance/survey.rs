@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::work::Work;
+use super::work::MaintenanceContext;
 use crate::engine::batch_rows::{BatchId, BatchRow, ID_END, key_of, log_of_id};
 use crate::engine::block_rows::visit_blocks;
 use crate::engine::rows::{RowView, visit_decoded};
@@ -40,7 +40,7 @@ impl LogShare {
 
 /// The result of a survey.
 #[derive(Default)]
-pub(super) struct Holdings {
+pub(super) struct UnsealedSurvey {
     /// The live bytes of each file that has any.
     pub live: BTreeMap<FileNumber, u64>,
     /// The shares of each file before `shares_end`, by log.
@@ -49,7 +49,7 @@ pub(super) struct Holdings {
 }
 
 /// A batch that is to be sealed.
-pub(super) struct Sealable {
+pub(super) struct SealableBatch {
     pub id: BatchId,
     pub row: BatchRow,
     /// True if no other row and no block lies between the previous batch and this one.
@@ -72,13 +72,13 @@ fn next_rows(view: &dyn RowView, ids: &mut Range<BatchId>) -> Result<Vec<(BatchI
 }
 
 /// Surveys the batches that were written before `end`. Shares are listed for closed files only.
-pub(super) async fn survey(work: &mut Work<'_>, end: Position) -> Result<Holdings, StorageFailure> {
-    let mut found = Holdings { shares_end: end.file, ..Holdings::default() };
+pub(super) async fn survey(work: &mut MaintenanceContext<'_>, end: Position) -> Result<UnsealedSurvey, StorageFailure> {
+    let mut found = UnsealedSurvey { shares_end: end.file, ..UnsealedSurvey::default() };
     let mut ids = 0..ID_END;
     let mut count = 0;
     while !ids.is_empty() {
         let rows = next_rows(&*work.store.view()?, &mut ids)?;
-        work.note_rows(rows.len());
+        work.record_rows(rows.len());
         for (id, row) in rows {
             let file = file_of(&row);
             let at = row.place().map_or(0, |place| place.at);
@@ -130,21 +130,21 @@ impl SealableRows {
     /// range.
     pub(super) fn next(
         &mut self,
-        work: &Work<'_>,
+        work: &MaintenanceContext<'_>,
         wanted: &dyn Fn(FileNumber) -> bool,
-    ) -> Result<Option<Vec<Sealable>>, StorageFailure> {
+    ) -> Result<Option<Vec<SealableBatch>>, StorageFailure> {
         if self.ids.is_empty() {
             return Ok(None);
         }
         let view = work.store.view()?;
         let rows = next_rows(&*view, &mut self.ids)?;
-        work.note_rows(rows.len());
+        work.record_rows(rows.len());
         // `next_block` caches the start of the first block after the previous batch.
         let mut found = Vec::with_capacity(rows.len());
         let mut next_block = None;
         for (id, row) in rows {
             let Some(previous) = std::mem::replace(&mut self.previous, wanted(file_of(&row)).then_some(id)) else {
-                found.extend(self.previous.map(|_| Sealable { id, row, follows: false }));
+                found.extend(self.previous.map(|_| SealableBatch { id, row, follows: false }));
                 continue;
             };
             if next_block.is_none_or(|start| start <= previous) {
@@ -153,7 +153,7 @@ impl SealableRows {
                     next_block.replace(block.ids.start).is_none()
                 })?;
             }
-            found.extend(self.previous.map(|_| Sealable { id, row, follows: next_block > Some(id) }));
+            found.extend(self.previous.map(|_| SealableBatch { id, row, follows: next_block > Some(id) }));
         }
         Ok(Some(found))
     }

@@ -12,7 +12,7 @@ use crate::engine::block_rows::visit_blocks;
 use crate::engine::blocks::SealedBlock;
 use crate::engine::capacity::SortCapacity;
 use crate::engine::value_format::{SEALED, SPARE};
-use crate::engine::{Engine, EngineOptions, Frozen, Lifetime, MaintenanceRules, MemoryDisk, Write, batch_rows};
+use crate::engine::{Engine, EngineOptions, Lifetime, MaintenanceRules, MemoryDisk, ReadOnlyEngine, Write, batch_rows};
 use crate::findings::Severity;
 use crate::keys::{self, Family, LogNumber};
 use ottla_base::env::Env;
@@ -210,7 +210,7 @@ async fn any_changed_byte_of_a_sealed_file_is_found() {
     drop(rig);
     let is_damaged = || {
         let mut findings = Vec::new();
-        Frozen::open(root.path(), true, &mut findings).unwrap();
+        ReadOnlyEngine::open(root.path(), true, &mut findings).unwrap();
         findings.iter().any(|finding| finding.severity == Severity::Damage)
     };
     assert!(!is_damaged());
@@ -341,7 +341,7 @@ async fn a_purge_reaches_a_spare_and_the_file_that_was_made_of_one() {
     for is_reused in [false, true] {
         let (rig, disk) = with_planted_spare().await;
         if is_reused {
-            rig.engine.0.store.values.want_roll();
+            rig.engine.0.store.values.request_roll();
         }
         rig.delete(1..2, 1).await;
         assert_eq!((has_spare(&disk), holders(&disk).len()), (!is_reused, 2));

@@ -7,13 +7,13 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::rules::{MaintenanceRules, StorageFigures};
+use super::rules::{MaintenanceRules, StorageStats};
 use crate::engine::blocks::BLOCK_BYTES_MAX;
 use crate::engine::catalog::{self, FileRow, Sealing};
 use crate::engine::io_budget::{DiskLoad, IoClass};
 use crate::engine::store::Store;
 use crate::engine::value_format::{FileNumber, SEALED};
-use crate::engine::write::{Op, StorageFailure, Write, io_failed};
+use crate::engine::write::{Op, StorageFailure, Write, io_failure};
 use crate::engine::write_queue::WriteQueue;
 use ottla_base::env::Env;
 
@@ -21,17 +21,17 @@ use ottla_base::env::Env;
 const EARLY_SEAL_DELAY_MAX: Duration = Duration::from_secs(60);
 /// Optional work yields to deletions after this time.
 const OPTIONAL_TIME_MAX: Duration = Duration::from_secs(30);
-/// Producers or consumers are busy if they transfer `1 / BUSY_SHARE` of a file per second: 4 MiB/s by default.
-const BUSY_SHARE: f64 = 32.0;
+/// Producers or consumers are busy if they transfer `1 / BUSY_DIVISOR` of a file per second: 4 MiB/s by default.
+const BUSY_DIVISOR: f64 = 32.0;
 /// A burst of writes has ended after this time with no more than a trickle.
 pub(in crate::engine) const BURST_END: Duration = Duration::from_millis(400);
-/// A log's run in a file is small below `1 / SMALL_RUN_SHARE` of the file size (32 KiB), and a file is small below
-/// `1 / SMALL_FILE_SHARE` of it (2 MiB).
-const SMALL_RUN_SHARE: u64 = 4096;
-const SMALL_FILE_SHARE: u64 = 64;
+/// A log's run in a file is small below `1 / SMALL_RUN_DIVISOR` of the file size (32 KiB), and a file is small below
+/// `1 / SMALL_FILE_DIVISOR` of it (2 MiB).
+const SMALL_RUN_DIVISOR: u64 = 4096;
+const SMALL_FILE_DIVISOR: u64 = 64;
 
 /// The part of the catalog that is kept in memory.
-pub(super) struct Ledger {
+pub(super) struct CatalogCache {
     pub sealing: Sealing,
     /// The files that hold deleted batches.
     pub garbage: BTreeMap<FileNumber, FileRow>,
@@ -69,12 +69,12 @@ pub(super) struct CopyJob {
 }
 
 /// The context of one storage maintenance run.
-pub(in crate::engine) struct Work<'a> {
+pub(in crate::engine) struct MaintenanceContext<'a> {
     pub env: &'a Env,
     pub write_queue: &'a WriteQueue,
     pub store: &'a Store,
     pub rules: &'a MaintenanceRules,
-    pub figures: &'a Mutex<StorageFigures>,
+    pub figures: &'a Mutex<StorageStats>,
     /// False on a simulated disk.
     pub has_thread: bool,
     /// The priority of the current job's reads and writes.
@@ -83,18 +83,18 @@ pub(in crate::engine) struct Work<'a> {
 
 /// The changes of one commit.
 #[derive(Default)]
-pub(super) struct Edits {
+pub(super) struct CatalogEdits {
     pub ops: Vec<Op>,
     /// The new rows of files; `None` deletes one.
     pub files: BTreeMap<FileNumber, Option<FileRow>>,
 }
 
-impl Ledger {
+impl CatalogCache {
     /// Reads the rows of the files, and finds the value files that are not sealed.
-    pub(super) fn load(work: &Work<'_>) -> Result<Ledger, StorageFailure> {
+    pub(super) fn load(work: &MaintenanceContext<'_>) -> Result<CatalogCache, StorageFailure> {
         let view = work.store.view()?;
         let sealing = *work.store.first_sealing.lock();
-        let mut ledger = Ledger {
+        let mut ledger = CatalogCache {
             sealing,
             garbage: BTreeMap::new(),
             stored_bytes: 0,
@@ -116,10 +116,10 @@ impl Ledger {
         catalog::visit_unsorted(&*view, &mut |file| ledger.unsorted.extend(live(file).map(|row| (file, row))))?;
         catalog::visit_log_counts(&*view, &mut |file, logs| {
             if let Some(row) = live(file) {
-                ledger.note_sealed(work, file, Fragment { bytes: row.stored, logs });
+                ledger.record_sealed(work, file, Fragment { bytes: row.stored, logs });
             }
         })?;
-        work.store.values.find_unsealed(&|file| rows.contains_key(&file)).map_err(io_failed("value log"))?;
+        work.store.values.find_unsealed(&|file| rows.contains_key(&file)).map_err(io_failure("value log"))?;
         let mut figures = work.figures.lock();
         figures.files = rows.len() as u64;
         figures.dead_bytes = ledger.garbage.values().map(FileRow::dead).sum();
@@ -127,8 +127,8 @@ impl Ledger {
     }
 
     /// Remembers a sealed file if it is a candidate for merging.
-    pub(super) fn note_sealed(&mut self, work: &Work<'_>, file: FileNumber, size: Fragment) {
-        let is_small = size.bytes < work.file_bytes() / SMALL_FILE_SHARE || work.is_small_run(size.run_bytes());
+    pub(super) fn record_sealed(&mut self, work: &MaintenanceContext<'_>, file: FileNumber, size: Fragment) {
+        let is_small = size.bytes < work.file_bytes() / SMALL_FILE_DIVISOR || work.is_small_run(size.run_bytes());
         if is_small && size.logs > 0 {
             self.fragments.insert(file, size);
             self.changed_tiers.insert(size.tier());
@@ -163,40 +163,44 @@ impl Fragment {
 }
 
 impl CopyJob {
-    pub(super) fn begin(work: &Work<'_>, bytes: u64) -> CopyJob {
+    pub(super) fn begin(work: &MaintenanceContext<'_>, bytes: u64) -> CopyJob {
         CopyJob { bytes, begun: work.env.now(), appended_bytes: work.store.appended_bytes() }
     }
 
     /// True if a sealing job is too slow to continue. The disk is then considered saturated.
-    pub(super) fn shows_saturation(&self, work: &Work<'_>) -> bool {
+    pub(super) fn shows_saturation(&self, work: &MaintenanceContext<'_>) -> bool {
         let is_behind = self.is_behind(work);
         if is_behind {
-            work.store.capacity.lock().note_behind(work.env.now(), work.load());
+            work.store.capacity.lock().record_lagging(work.env.now(), work.load());
         }
         is_behind
     }
 
     /// True if the job is optional and must yield the disk to producers or deletions, or, if `is_sorting` is set, to
     /// consumers.
-    pub(super) fn must_give_way(&self, work: &Work<'_>, is_sorting: bool) -> bool {
+    pub(super) fn must_yield(&self, work: &MaintenanceContext<'_>, is_sorting: bool) -> bool {
         work.class == IoClass::Optional && (self.is_behind(work) || (is_sorting && work.has_busy_readers()))
     }
 
     /// True once producers have written more than the job copies, or it is optional and holds up deletions.
-    fn is_behind(&self, work: &Work<'_>) -> bool {
+    fn is_behind(&self, work: &MaintenanceContext<'_>) -> bool {
         let is_slow = work.class == IoClass::Optional && work.env.now() >= self.begun + OPTIONAL_TIME_MAX;
         work.store.appended_bytes() - self.appended_bytes > self.bytes.max(work.file_bytes())
             || (is_slow && !work.store.range_tombstones.lock().is_empty())
     }
 
-    pub(super) fn complete(self, work: &Work<'_>) {
-        work.store.capacity.lock().note_completed(self.bytes, work.env.now() - self.begun);
+    pub(super) fn complete(self, work: &MaintenanceContext<'_>) {
+        work.store.capacity.lock().record_completed(self.bytes, work.env.now() - self.begun);
     }
 }
 
-impl Edits {
+impl CatalogEdits {
     /// The row of `file`, for modification.
-    pub(super) fn file(&mut self, work: &Work<'_>, file: FileNumber) -> Result<&mut FileRow, StorageFailure> {
+    pub(super) fn file(
+        &mut self,
+        work: &MaintenanceContext<'_>,
+        file: FileNumber,
+    ) -> Result<&mut FileRow, StorageFailure> {
         let row = self.files.entry(file).or_default();
         match row {
             Some(row) => Ok(row),
@@ -205,7 +209,7 @@ impl Edits {
     }
 }
 
-impl Work<'_> {
+impl MaintenanceContext<'_> {
     pub(super) fn file_bytes(&self) -> u64 {
         self.store.options.value_file_bytes_max
     }
@@ -217,18 +221,18 @@ impl Work<'_> {
 
     /// True if a backup has a link to `file`, and the disk cannot spare the space for a second copy of its batches. The
     /// free space above the reserve must be at least a quarter of the stored bytes.
-    pub(super) fn is_costly_to_copy(&self, ledger: &Ledger, file: FileNumber) -> bool {
+    pub(super) fn is_costly_to_copy(&self, ledger: &CatalogCache, file: FileNumber) -> bool {
         let is_tight = self.rules.is_short_of_space || self.rules.room_bytes < ledger.stored_bytes / 8;
         is_tight && self.store.files.is_linked(file)
     }
 
-    pub(super) fn note_rows(&self, rows: usize) {
+    pub(super) fn record_rows(&self, rows: usize) {
         self.figures.lock().rows_read += rows as u64;
     }
 
     /// Writes `edits`, and waits until they are on stable storage.
-    pub(super) async fn commit(&self, ledger: &mut Ledger, edits: Edits) -> Result<(), StorageFailure> {
-        let Edits { mut ops, files } = edits;
+    pub(super) async fn commit(&self, ledger: &mut CatalogCache, edits: CatalogEdits) -> Result<(), StorageFailure> {
+        let CatalogEdits { mut ops, files } = edits;
         for (file, row) in &files {
             match row {
                 Some(row) => ops.push(row.put(*file)),
@@ -239,7 +243,7 @@ impl Work<'_> {
             return Err(StorageFailure("the disk is full".into()));
         }
         self.write_queue.write(Write { ops, ..Write::default() }).await?;
-        self.store.values.sync().map_err(io_failed("value log"))?;
+        self.store.values.sync().map_err(io_failure("value log"))?;
         let mut figures = self.figures.lock();
         for (file, row) in files {
             let (before, after) = ledger.update(file, row);
@@ -249,10 +253,15 @@ impl Work<'_> {
     }
 
     /// Removes a file that no row points to, and that recovery does not need.
-    pub(super) fn remove_file(&self, ledger: &Ledger, file: FileNumber, bytes: u64) -> Result<(), StorageFailure> {
+    pub(super) fn remove_file(
+        &self,
+        ledger: &CatalogCache,
+        file: FileNumber,
+        bytes: u64,
+    ) -> Result<(), StorageFailure> {
         let Store { values, files, .. } = self.store;
         let as_spare = file & SEALED == 0 && bytes >= self.file_bytes() / 4 && values.spares() < ledger.spares_wanted;
-        if files.remove(file, as_spare).map_err(io_failed("delete a file"))? {
+        if files.remove(file, as_spare).map_err(io_failure("delete a file"))? {
             values.add_spare(file);
         }
         values.forget(file);
@@ -281,12 +290,12 @@ impl Work<'_> {
 
     /// True if producers write more than a trickle.
     pub(super) fn is_busy(&self) -> bool {
-        self.load().write_rate * BUSY_SHARE >= self.file_bytes() as f64
+        self.load().write_rate * BUSY_DIVISOR >= self.file_bytes() as f64
     }
 
     /// True if consumers read more than a trickle from the disk.
     pub(super) fn has_busy_readers(&self) -> bool {
-        self.load().read_rate * BUSY_SHARE >= self.file_bytes() as f64
+        self.load().read_rate * BUSY_DIVISOR >= self.file_bytes() as f64
     }
 
     /// The time when the last burst of writes ended; `None` while a burst is in progress.
@@ -315,6 +324,6 @@ impl Work<'_> {
     }
 
     pub(super) fn is_small_run(&self, bytes: u64) -> bool {
-        bytes < (self.file_bytes() / SMALL_RUN_SHARE).max(512)
+        bytes < (self.file_bytes() / SMALL_RUN_DIVISOR).max(512)
     }
 }

@@ -75,7 +75,7 @@ impl Fixture {
     }
 
     /// The place of the block that has `offset`.
-    fn place(&self, offset: Offset) -> ValuePlace {
+    fn place(&self, offset: Offset) -> ValueLocation {
         let offsets = offset..END;
         let read = RangeRead { log: LOG, offsets, bytes_max: MIB, at_least_one: true, valid_for: VALID_MAX };
         read.locate(&self.engine.0.store).unwrap().0[0].place
@@ -86,8 +86,8 @@ impl Fixture {
         let place = self.place(SHORT_RUN.start);
         let files = &self.engine.0.store.files;
         std::fs::File::open(files.path(place.file)).unwrap().sync_all().unwrap();
-        files.open_directly(place.file).unwrap().forget_cached().unwrap();
-        !files.get(place.file).unwrap().unwrap().has_middle_of(place)
+        files.open_direct(place.file).unwrap().forget_cached().unwrap();
+        !files.get(place.file).unwrap().unwrap().is_middle_cached(place)
     }
 
     /// Inverts one byte of the first block.
@@ -95,7 +95,7 @@ impl Fixture {
         self.damage_block(self.place(0), at);
     }
 
-    fn damage_block(&self, place: ValuePlace, at: u64) {
+    fn damage_block(&self, place: ValueLocation, at: u64) {
         let store = &self.engine.0.store;
         let file = std::fs::File::options().read(true).write(true).open(store.files.path(place.file)).unwrap();
         let mut byte = [0];
@@ -175,7 +175,7 @@ async fn a_missing_page_revokes_the_verifications_that_its_reader_may_reload() {
         (0..5).filter(is_revoked).collect::<Vec<_>>()
     };
     assert_eq!(revoked_by(&|ranges| assert_eq!(bytes_of(&ranges[1]), None)), [0, 1, 2]);
-    let cached = files.get_for_sending(places[1].file).unwrap();
+    let cached = files.open_for_sending(places[1].file).unwrap();
     assert_eq!(revoked_by(&|_| cached.prefetch(places[1].at..places[1].end(), true)), [0, 1, 2, 3, 4]);
     assert_eq!(revoked_by(&|_| cached.prefetch(places[1].at..places[1].end(), false)), [0, 1, 2]);
 }
@@ -185,7 +185,7 @@ async fn a_waiting_range_is_sent_only_while_its_block_counts_as_verified() {
     let Some(fixture) = Fixture::new().await else { return };
     let files = &fixture.engine.0.store.files;
     let block = fixture.place(0);
-    let file = files.get_for_sending(block.file).unwrap();
+    let file = files.open_for_sending(block.file).unwrap();
     fixture.check(0..END, |_| b'a');
     let now = files.env().now();
     let waiting = FileRange {
@@ -193,14 +193,14 @@ async fn a_waiting_range_is_sent_only_while_its_block_counts_as_verified() {
         block,
         at: block.at,
         valid_until: now + VALID_MAX,
-        found: (now - FRESH_FOR, file.misses.load(Ordering::Relaxed)),
+        found: (now - REVERIFY_AFTER, file.misses.load(Ordering::Relaxed)),
         is_revoked: Arc::default(),
         watch: files.watch().clone(),
     };
     let is_sent = || waiting.transfer(0..1, &mut |_, _| Ok(1)).is_some();
-    file.distrust(block.end()..u64::MAX);
+    file.invalidate_range(block.end()..u64::MAX);
     assert!(is_sent());
-    file.distrust(block.end() - 1..u64::MAX);
+    file.invalidate_range(block.end() - 1..u64::MAX);
     assert!(!is_sent());
 }
 
@@ -210,8 +210,8 @@ async fn a_copy_has_the_bytes_of_the_file_and_loads_no_page() {
     let place = fixture.place(SHORT_RUN.start);
     let files = &fixture.engine.0.store.files;
     let copy = tempfile::NamedTempFile::new().unwrap();
-    crate::backups::copy_with_time(&files.path(place.file), copy.path()).unwrap();
-    assert!(!files.get(place.file).unwrap().unwrap().has_middle_of(place));
+    crate::backups::copy_with_mtime(&files.path(place.file), copy.path()).unwrap();
+    assert!(!files.get(place.file).unwrap().unwrap().is_middle_cached(place));
     assert!(std::fs::read(copy.path()).unwrap() == std::fs::read(files.path(place.file)).unwrap());
 }
 

@@ -11,9 +11,9 @@ use std::io;
 use std::ops::Range;
 use std::sync::LazyLock;
 
-use crate::engine::direct::{Aligned, LARGE_PAGE};
+use crate::engine::direct::{AlignedBuffer, HUGE_PAGE_BYTES};
 use crate::engine::disk::DiskFile;
-use crate::engine::full::{is_full, unless_full};
+use crate::engine::full::{ignore_disk_full, is_full};
 use crate::engine::volume::BLOCK;
 
 /// Zeros are written only while the average group is at most this large, and once the file has reached this size.
@@ -23,7 +23,7 @@ const ZEROED_GROUPS: u64 = 16;
 const ZEROED_BYTES_MIN: u64 = 128 << 10;
 
 /// Never written to, so the kernel backs it with its shared zero page.
-static ZEROS: LazyLock<Aligned> = LazyLock::new(|| Aligned::large(LARGE_PAGE));
+static ZEROS: LazyLock<AlignedBuffer> = LazyLock::new(|| AlignedBuffer::large(HUGE_PAGE_BYTES));
 
 /// The preallocation state of the active file.
 #[derive(Default)]
@@ -39,7 +39,7 @@ impl Preallocation {
         Preallocation { zeros_end: length, ..Preallocation::default() }
     }
 
-    pub(super) fn note_group(&mut self, bytes: u64) {
+    pub(super) fn record_group(&mut self, bytes: u64) {
         self.group_bytes = if self.group_bytes == 0 { bytes } else { (7 * self.group_bytes + bytes) / 8 };
     }
 
@@ -48,7 +48,7 @@ impl Preallocation {
     pub(super) fn extend(&mut self, file: &dyn DiskFile, end: u64, file_bytes_max: u64) -> io::Result<u64> {
         let Some(zeros) = self.next_zeros(end, file_bytes_max) else { return Ok(0) };
         match file.write(&ZEROS.as_ref()[..(zeros.end - zeros.start) as usize], zeros.start) {
-            Err(error) if is_full(&error) => unless_full(file.set_length(zeros.start)).map(|()| 0),
+            Err(error) if is_full(&error) => ignore_disk_full(file.set_length(zeros.start)).map(|()| 0),
             written => written.and_then(|()| file.sync()).map(|()| zeros.end - zeros.start),
         }
     }
@@ -82,7 +82,7 @@ mod tests {
             at += size;
             enlarging += usize::from(at > length);
             length = length.max(at.next_multiple_of(BLOCK as u64));
-            prepared.note_group(size);
+            prepared.record_group(size);
             if let Some(zeros) = prepared.next_zeros(at, file_bytes_max) {
                 assert_eq!(zeros.start, length, "right behind all that was written");
                 assert!(zeros.end % BLOCK as u64 == 0 && zeros.end < file_bytes_max + BLOCK as u64);

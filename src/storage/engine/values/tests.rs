@@ -32,7 +32,7 @@ impl ValueLog {
         group.bytes()
     }
 
-    fn read(&self, place: ValuePlace) -> Bytes {
+    fn read(&self, place: ValueLocation) -> Bytes {
         let file = self.disk.open(&path_in(&self.folder, place.file, VALUES), OpenMode::Read(self.options.direct));
         direct::read_exact(&*file.unwrap(), place.at, place.length as usize).unwrap()
     }
@@ -89,7 +89,7 @@ fn groups_come_back_from_a_position_and_a_torn_end_is_cut() {
             let start = log.next();
             starts.push(start);
             log.append(&values_of(group), &[group, group]);
-            let place = ValuePlace { file: start.file, at: start.first_value() + 100, length: 7 };
+            let place = ValueLocation { file: start.file, at: start.first_value() + 100, length: 7 };
             assert_eq!(log.read(place), vec![group + 1; 7]);
         }
         let end = log.next().at;
@@ -120,7 +120,7 @@ fn groups_of_any_size_are_read_back() {
         let start = log.next();
         let value = Bytes::from((0..size).map(|at| (at * 7 + number) as u8).collect::<Vec<u8>>());
         log.append(std::slice::from_ref(&value), &[number as u8]);
-        let place = ValuePlace { file: start.file, at: start.first_value(), length: size as u32 };
+        let place = ValueLocation { file: start.file, at: start.first_value(), length: size as u32 };
         written.push((place, value));
     }
     let check = |log: &ValueLog| written.iter().for_each(|(place, value)| assert_eq!(log.read(*place), value));
@@ -150,15 +150,15 @@ fn the_old_groups_of_a_spare_are_not_replayed_and_go_at_its_end() {
     let root = tempfile::tempdir().unwrap();
     let (log, _) = open(root.path(), None);
     (0..20).for_each(|_| _ = log.append(&[Bytes::from(vec![1; 3000])], &[1]));
-    log.want_roll();
+    log.request_roll();
     log.append(&[], &[2]);
     fs::rename(path(root.path()), path_in(root.path(), 1, SPARE)).unwrap();
     log.add_spare(1);
-    log.want_roll();
+    log.request_roll();
     // It ends with a block, and the old groups go on from there.
     log.append(&[Bytes::from(vec![3; BLOCK - FILE_HEADER_BYTES - HEADER_BYTES - 1])], &[3]);
     let length = || fs::metadata(path_in(root.path(), 3, VALUES)).unwrap().len();
-    assert!(log.has_old_bytes() && length() > 60_000);
+    assert!(log.has_stale_bytes() && length() > 60_000);
     let stored = StoredFile::open(&KernelDisk, root.path(), 3).unwrap();
     assert_eq!(stored.walk(0, true, &mut |_, _| Ok(())).unwrap(), []);
     drop(log);
@@ -172,11 +172,11 @@ fn the_last_old_group_of_a_spare_is_not_taken_for_a_damaged_write() {
     let first_block = [Bytes::from(vec![1; BLOCK - FILE_HEADER_BYTES - HEADER_BYTES - 1])];
     log.append(&first_block, &[1]);
     log.append(&[Bytes::from(vec![1; 300])], &[1]);
-    log.want_roll();
+    log.request_roll();
     log.append(&[], &[2]);
     fs::rename(path(root.path()), path_in(root.path(), 1, SPARE)).unwrap();
     log.add_spare(1);
-    log.want_roll();
+    log.request_roll();
     log.append(&first_block, &[3]);
     let stored = StoredFile::open(&KernelDisk, root.path(), 3).unwrap();
     let findings = stored.walk(0, true, &mut |_, _| Ok(())).unwrap();
@@ -222,7 +222,7 @@ fn zeros_ahead_of_small_groups_survive_a_kill_and_go_at_the_end_of_a_file() {
         write(&log, 1);
         let end = log.end().at;
         assert!(beyond(end) > 0);
-        log.want_roll();
+        log.request_roll();
         let rows = write(&log, 1);
         assert_eq!((log.end().file, beyond(end)), (2, 0));
         drop(log);

@@ -15,7 +15,7 @@ async fn log_of(batches: i64, bytes: usize) -> PartitionLog {
     let engine = Engine::in_memory(&Env::real(), &MemoryDisk::new(), &EngineOptions::default());
     let tail = Arc::new(TailCache::new(0));
     let reserve = Arc::new(Reserve::new(0));
-    let home = Arc::new(LogHome { directory: KafkaUuid(1), engine, tail, reserve });
+    let home = Arc::new(LogDirContext { directory: KafkaUuid(1), engine, tail, reserve });
     let id = TopicIdPartition { topic: KafkaUuid(1), partition: 0 };
     let mut log = PartitionLog::create(home, 1, id, &mut Write::new());
     for number in 0..batches {
@@ -47,7 +47,7 @@ async fn old_chunks_are_joined_and_split_again() {
     assert_eq!(log.chunks(), 25 + 50, "within periods, and below the high watermark");
     log.join_chunks((1 << 30, i64::MAX), 400).unwrap();
     let mut log = reloaded(&log).await;
-    assert!(log.chunks() < 45 && log.closed.iter().all(|chunk| chunk.bytes <= log.bytes() / JOINED_SHARE));
+    assert!(log.chunks() < 45 && log.closed.iter().all(|chunk| chunk.bytes <= log.bytes() / MERGED_DIVISOR));
     assert_eq!(log.timestamps(400).at_or_after(151).unwrap().map(|found| found.offset), Some(302));
     for chunk in log.closed.clone() {
         log.split_chunk(log.chunk_read(chunk).split().unwrap()).unwrap();

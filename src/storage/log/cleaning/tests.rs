@@ -13,7 +13,7 @@ use super::*;
 use crate::append_origin::AppendOrigin;
 use crate::engine::tests::killed;
 use crate::engine::{Engine, EngineOptions};
-use crate::log::{Incoming, LogHome};
+use crate::log::{Incoming, LogDirContext};
 use crate::producers::TransactionMarker;
 use crate::reserve::Reserve;
 use crate::tail::TailCache;
@@ -30,7 +30,7 @@ const OPTIONS: EngineOptions = EngineOptions {
     read_cache_bytes: 2 << 20,
 };
 /// Every chunk is a segment of its own, and the open one is active.
-const RULES: DirtRules = DirtRules { segment_bytes: 1, segment_ms: i64::MAX, lag_ms_min: 0 };
+const RULES: CleanableRules = CleanableRules { segment_bytes: 1, segment_ms: i64::MAX, lag_ms_min: 0 };
 const LATER: Horizon = Horizon { now_ms: 1_000_000, delete_retention_ms: i64::MAX };
 
 /// A log in a directory of its own.
@@ -41,11 +41,11 @@ struct Rig {
     tail_bytes: usize,
 }
 
-fn home(root: &Path, tail_bytes: usize) -> Arc<LogHome> {
+fn home(root: &Path, tail_bytes: usize) -> Arc<LogDirContext> {
     let engine = Engine::open(&Env::real(), root, &OPTIONS).unwrap();
     let tail = Arc::new(TailCache::new(tail_bytes));
     let reserve = Arc::new(Reserve::new(0));
-    Arc::new(LogHome { directory: KafkaUuid(1), engine, tail, reserve })
+    Arc::new(LogDirContext { directory: KafkaUuid(1), engine, tail, reserve })
 }
 
 impl Rig {
@@ -114,7 +114,7 @@ impl Rig {
     fn clean(&mut self, keys_max: usize, steps: usize, horizon: Horizon) -> Option<Offset> {
         let stable = self.log.first_unstable().unwrap_or(self.log.log_end());
         let dirt = self.log.dirt(&RULES, stable, 0);
-        let keys = KeyOffsets::new(1 << 14, keys_max as f64 / 1024.0, [3, 4]);
+        let keys = OffsetMap::new(1 << 14, keys_max as f64 / 1024.0, [3, 4]);
         let mut pass = self.log.pass(dirt, horizon, keys);
         for chunk in pass.dirty_chunks() {
             if !pass.learn(&chunk).unwrap() {
@@ -457,7 +457,7 @@ fn nothing_is_learnt_from_a_damaged_batch() {
     rig.engine.submit(write.when_done(move |fate| told.send(fate).unwrap())).unwrap();
     outcome.recv().unwrap().unwrap();
     let dirt = rig.log.dirt(&RULES, 10, 0);
-    let mut pass = rig.log.pass(dirt, LATER, KeyOffsets::new(1 << 14, 0.9, [0, 0]));
+    let mut pass = rig.log.pass(dirt, LATER, OffsetMap::new(1 << 14, 0.9, [0, 0]));
     let refused = pass.learn(&pass.dirty_chunks()[0]).unwrap_err();
     assert!(refused.contains("CRC mismatch in the batch at offset 0"), "{refused}");
     rig.engine.close(true);

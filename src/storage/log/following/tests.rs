@@ -56,10 +56,10 @@ impl Place {
     }
 }
 
-fn home(engine: &Engine) -> Arc<LogHome> {
+fn home(engine: &Engine) -> Arc<LogDirContext> {
     let tail = Arc::new(TailCache::new(4096));
     let reserve = Arc::new(Reserve::new(0));
-    Arc::new(LogHome { directory: KafkaUuid(1), engine: engine.clone(), tail, reserve })
+    Arc::new(LogDirContext { directory: KafkaUuid(1), engine: engine.clone(), tail, reserve })
 }
 
 impl Rig {
@@ -408,8 +408,8 @@ async fn a_log_takes_what_fits_behind_it() {
         let sound = FollowerBatches::check(bytes, 5).unwrap();
         rig.log.append_follower(sound, (0, 0, 1), |_| panic!("nothing was written")).unwrap_err()
     };
-    assert_eq!(refuse(batch(2, 2, 3)), FollowerRefused::Overlap { base: 2, log_end: 3 });
-    assert!(matches!(refuse(batch(3, 1, 3)), FollowerRefused::Unsound(_)), "an older epoch");
+    assert_eq!(refuse(batch(2, 2, 3)), FollowerAppendError::Overlap { base: 2, log_end: 3 });
+    assert!(matches!(refuse(batch(3, 1, 3)), FollowerAppendError::Unsound(_)), "an older epoch");
     // The leader deleted records up to the middle of a batch.
     rig.restart(12).await;
     rig.follow(5, vec![batch(10, 4, 5)]).await;

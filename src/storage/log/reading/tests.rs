@@ -6,7 +6,7 @@ use std::sync::{Arc, mpsc};
 use super::*;
 use crate::append_origin::AppendOrigin;
 use crate::engine::{EngineOptions, Write};
-use crate::log::{Incoming, LogHome, PartitionLog};
+use crate::log::{Incoming, LogDirContext, PartitionLog};
 use crate::reserve::Reserve;
 use crate::tail::TailCache;
 use ottla_base::env::Env;
@@ -22,7 +22,7 @@ fn log_in(root: &Path, tail_bytes: usize) -> (Engine, PartitionLog) {
     let engine = Engine::open(&Env::real(), root, &OPTIONS).unwrap();
     let tail = Arc::new(TailCache::new(tail_bytes));
     let reserve = Arc::new(Reserve::new(0));
-    let home = Arc::new(LogHome { directory: KafkaUuid(1), engine: engine.clone(), tail, reserve });
+    let home = Arc::new(LogDirContext { directory: KafkaUuid(1), engine: engine.clone(), tail, reserve });
     let mut write = Write::new();
     let id = TopicIdPartition { topic: KafkaUuid(1), partition: 0 };
     let log = PartitionLog::create(home, 1, id, &mut write);

@@ -35,7 +35,7 @@ async fn damaged_log() -> (PartitionLog, DamagedExtent) {
     let tail = Arc::new(TailCache::new(0));
     let reserve = Arc::new(Reserve::new(0));
     let engine = Engine::in_memory(&Env::real(), &disk, &options);
-    let home = Arc::new(LogHome { directory: KafkaUuid(1), engine, tail, reserve });
+    let home = Arc::new(LogDirContext { directory: KafkaUuid(1), engine, tail, reserve });
     let mut log = PartitionLog::create(home, 1, id, &mut Write::new());
     for _ in 0..10 {
         let batch = batch(0, 2, EPOCH);

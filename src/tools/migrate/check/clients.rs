@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use super::report::MoveReport;
+use super::report::MigrationCheckReport;
 use super::retention::ExpiringLogs;
 use super::rules::{MISSING_USERS, OLD_CLIENTS, OLD_SOURCE, OLD_VERSIONS, SHARE_GROUPS, TOKENS, USERS};
 use ottla_base::error::ErrorCode;
-use ottla_client::migration::NameChoice;
-use ottla_client::{Destination, GroupFamily, KafkaClient};
+use ottla_client::migration::NameSelector;
+use ottla_client::{Destination, KafkaClient, ListedGroupType};
 
 const FETCH: i16 = 1;
 const DESCRIBE_PRODUCERS: i16 = 61;
@@ -19,9 +19,9 @@ const GROUPS_AT_ONCE: usize = 256;
 /// Adds the findings about groups and supported API versions.
 pub(super) async fn find_groups(
     client: &KafkaClient,
-    chosen: &NameChoice,
+    chosen: &NameSelector,
     expiring: &ExpiringLogs,
-    report: &mut MoveReport,
+    report: &mut MigrationCheckReport,
 ) {
     let versions = report.ok_or_report("supported API versions", client.versions(Destination::Any).await);
     if versions.as_ref().is_some_and(|versions| !versions.contains_key(&DESCRIBE_PRODUCERS)) {
@@ -43,10 +43,10 @@ pub(super) async fn find_groups(
     for groups in groups.chunks(GROUPS_AT_ONCE) {
         for (group, commits) in groups.iter().zip(client.commits_of_groups(groups, &BTreeSet::new()).await) {
             match commits {
-                Ok(commits) => expiring.judge_group(&group.id, &commits, report),
+                Ok(commits) => expiring.check_group_expiry(&group.id, &commits, report),
                 Err(error) => drop(report.lacks("Describe on groups", error.code()).insert(group.id.clone())),
             }
-            if group.family == GroupFamily::Share {
+            if group.family == ListedGroupType::Share {
                 report.find(SHARE_GROUPS, &group.id);
             }
         }
@@ -67,7 +67,7 @@ pub(super) async fn find_users(
     source: &KafkaClient,
     target: Option<&KafkaClient>,
     has_token_secret: bool,
-    report: &mut MoveReport,
+    report: &mut MigrationCheckReport,
 ) {
     let users = report.ok_or_report("SCRAM users", source.describe_users(None).await).unwrap_or_default();
     let of_target = match target.filter(|_| !users.is_empty()) {

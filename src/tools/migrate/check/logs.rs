@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
-use super::report::{CopyRate, MoveReport};
+use super::report::{CopyRate, MigrationCheckReport};
 use super::rules::{OLD_FORMATS, UNREADABLE};
 use crate::migrate::inventory::TopicInventory;
 use ottla_base::ids::Offset;
-use ottla_client::{ClientError, FetchedBatches, KafkaClient, PartitionName, Visible};
+use ottla_client::{ClientError, FetchedBatches, IsolationLevel, KafkaClient, PartitionName};
 use ottla_records::{MAGIC, batches, layout, old_formats};
 
-const PROBES_AT_ONCE: usize = 32;
+const CONCURRENT_PROBES: usize = 32;
 /// Limits on the size and duration of the throughput sample, which reads the longest partitions from the start.
 const SAMPLE_BYTES: u64 = 256 << 20;
 const SAMPLE_TIME: Duration = Duration::from_secs(3);
@@ -27,7 +27,11 @@ const SAMPLE_FETCH_BYTES: i32 = 16 << 20;
 pub(super) type ReadableLogs = BTreeMap<PartitionName, Range<Offset>>;
 
 /// Reads the first batch of every partition.
-pub(super) async fn probe(client: &KafkaClient, inventory: &TopicInventory, report: &mut MoveReport) -> ReadableLogs {
+pub(super) async fn probe(
+    client: &KafkaClient,
+    inventory: &TopicInventory,
+    report: &mut MigrationCheckReport,
+) -> ReadableLogs {
     let mut answered = Vec::new();
     let mut readable = ReadableLogs::new();
     for (name, extent) in inventory.extents(client).await {
@@ -37,7 +41,7 @@ pub(super) async fn probe(client: &KafkaClient, inventory: &TopicInventory, repo
             Err(why) => report.find_at(UNREADABLE, name.to_string(), why),
         }
     }
-    for logs in answered.chunks(PROBES_AT_ONCE) {
+    for logs in answered.chunks(CONCURRENT_PROBES) {
         let magics = join_all(logs.iter().map(|(name, extent)| magic_at(client, name, extent.start))).await;
         for ((name, extent), magic) in logs.iter().zip(magics) {
             report.offsets = report.offsets.saturating_add(extent.end.abs_diff(extent.start));
@@ -61,7 +65,7 @@ pub(super) async fn estimate(
     inventory: &TopicInventory,
     logs: &ReadableLogs,
     rate: Option<u64>,
-    report: &mut MoveReport,
+    report: &mut MigrationCheckReport,
 ) {
     let Some(sizes) = report.ok_or_report(
         "the size of the source's data, and whether ACLs hide any source topics",
@@ -92,7 +96,8 @@ pub(super) async fn estimate(
 /// The message format of the batch at an offset. Fetches one partition at a time, because a leader exceeds the one-byte
 /// limit only for the first partition.
 async fn magic_at(client: &KafkaClient, name: &PartitionName, offset: Offset) -> Result<Option<i8>, ClientError> {
-    let mut fetched = client.fetch_many(&BTreeMap::from([(name.clone(), (offset, 1))]), Visible::Everything, 1).await;
+    let mut fetched =
+        client.fetch_many(&BTreeMap::from([(name.clone(), (offset, 1))]), IsolationLevel::Everything, 1).await;
     let fetched = fetched.remove(name).transpose()?.flatten();
     Ok(fetched.and_then(|fetched| fetched.records.get(layout::MAGIC).map(|magic| magic.cast_signed())))
 }
@@ -109,7 +114,7 @@ async fn measure(client: &KafkaClient, logs: &ReadableLogs) -> Option<CopyRate> 
     let mut took = Duration::ZERO;
     while !wanted.is_empty() && bytes < SAMPLE_BYTES && took < SAMPLE_TIME {
         let began = client.env().now();
-        let fetched = client.fetch_many(&wanted, Visible::Everything, SAMPLE_FETCH_BYTES).await;
+        let fetched = client.fetch_many(&wanted, IsolationLevel::Everything, SAMPLE_FETCH_BYTES).await;
         took += client.env().now() - began;
         wanted.clear();
         for (name, fetched) in fetched.into_iter().filter_map(|(name, outcome)| Some((name, outcome.ok()??))) {

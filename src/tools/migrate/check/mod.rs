@@ -15,7 +15,7 @@ mod transactions;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::inventory::{MovedTopics, SAME_CLUSTER, TopicInventory};
+use super::inventory::{MigrationTopicFilter, SAME_CLUSTER, TopicInventory};
 use ottla_base::error::ErrorCode;
 use ottla_client::migration::{MigrationScope, is_cluster_fence, may_be_fence};
 use ottla_client::{ConfigDescription, ConfigResource, ConfigSource, KafkaClient, RetryPolicy};
@@ -25,7 +25,7 @@ use retention::ExpiringLogs;
 use rules::{DENIED, EXCLUDED, FENCES, HOSTED_PERMISSIONS};
 use transactions::TransactionEvidence;
 
-pub use report::{CopyRate, MoveFinding, MoveReport};
+pub use report::{CopyRate, MigrationCheckReport, MigrationFinding};
 pub use rules::{FindingLevel, FindingRule};
 
 /// An unavailable part of the source is reported as a finding, so the check does not wait long for it.
@@ -38,22 +38,23 @@ const TRANSACTION_TIMEOUT_MAX_MS: i64 = 900_000;
 pub async fn run(
     source: &KafkaClient,
     target: Option<&KafkaClient>,
-    topics: &MovedTopics,
+    topics: &MigrationTopicFilter,
     scope: &MigrationScope,
     rate: Option<u64>,
-) -> Result<MoveReport, String> {
+) -> Result<MigrationCheckReport, String> {
     let source = &source.with_retries(RETRIES);
     let target = target.map(|target| target.with_retries(RETRIES));
     let read = async |side: &str, client: &KafkaClient| {
         TopicInventory::read(client, topics).await.map_err(|error| format!("{side} cluster: {}", String::from(error)))
     };
     let inventory = read("source", source).await?;
-    inventory.check_choice(topics)?;
+    inventory.check_selection(topics)?;
     let cluster_id = inventory.cluster.id.clone();
     let brokers = inventory.cluster.brokers.len();
-    let mut report = MoveReport { cluster_id, brokers, topics: inventory.topics.len(), ..MoveReport::default() };
+    let mut report =
+        MigrationCheckReport { cluster_id, brokers, topics: inventory.topics.len(), ..MigrationCheckReport::default() };
     let has_authorizer = count_permissions(source, scope, &mut report).await;
-    judge_service(&inventory, &mut report);
+    check_hosted_service(&inventory, &mut report);
 
     let mut target_settings = Vec::new();
     if let Some(target) = &target {
@@ -67,8 +68,8 @@ pub async fn run(
             target_settings = report.ok_or_report("target broker settings", described).flatten().unwrap_or_default();
         }
     }
-    let retentions = judge_topics(source, &inventory, &mut report).await;
-    let of_broker = judge_brokers(source, &inventory, &target_settings, &mut report).await;
+    let retentions = check_topic_configs(source, &inventory, &mut report).await;
+    let of_broker = check_broker_configs(source, &inventory, &target_settings, &mut report).await;
     let has_token_secret = of_broker.iter().any(|ConfigDescription { effective, .. }| {
         ["delegation.token.secret.key", "delegation.token.master.key"].contains(&effective.name.as_str())
             && effective.source != ConfigSource::Default
@@ -88,7 +89,7 @@ pub async fn run(
 }
 
 /// Hosted services keep permissions outside Kafka's ACLs.
-fn judge_service(inventory: &TopicInventory, report: &mut MoveReport) {
+fn check_hosted_service(inventory: &TopicInventory, report: &mut MigrationCheckReport) {
     let is_at = |domain| inventory.cluster.brokers.iter().any(|broker| broker.host.ends_with(domain));
     if inventory.cluster.id.starts_with("lkc-") || is_at(".confluent.cloud") {
         report.find(HOSTED_PERMISSIONS, "Confluent Cloud role bindings and API keys");
@@ -99,12 +100,12 @@ fn judge_service(inventory: &TopicInventory, report: &mut MoveReport) {
 }
 
 /// Notes that the source was reached with IAM authentication.
-pub fn note_iam(report: &mut MoveReport) {
+pub fn report_iam_auth(report: &mut MigrationCheckReport) {
     report.find(HOSTED_PERMISSIONS, "Amazon MSK IAM policies");
 }
 
 /// Counts ACLs and quotas. Returns false if the source is known to have no authorizer.
-async fn count_permissions(source: &KafkaClient, scope: &MigrationScope, report: &mut MoveReport) -> bool {
+async fn count_permissions(source: &KafkaClient, scope: &MigrationScope, report: &mut MigrationCheckReport) -> bool {
     match source.describe_quotas().await {
         Err(error) if error.code() == ErrorCode::ClusterAuthorizationFailed => {
             report.find(
@@ -138,45 +139,45 @@ async fn count_permissions(source: &KafkaClient, scope: &MigrationScope, report:
 }
 
 /// Checks the topic settings, and returns the retention of each topic whose settings are known.
-async fn judge_topics(
+async fn check_topic_configs(
     source: &KafkaClient,
     inventory: &TopicInventory,
-    report: &mut MoveReport,
+    report: &mut MigrationCheckReport,
 ) -> BTreeMap<String, RetentionSettings> {
-    const RIGHT: &str = "DescribeConfigs on topics";
+    const REQUIRED_PERMISSION: &str = "DescribeConfigs on topics";
     inventory.hidden.iter().for_each(|topic| report.find_at(DENIED, "Describe on topics", topic));
     for topic in &inventory.excluded {
         report.find(EXCLUDED, topic);
     }
     let described = inventory.settings(source).await.unwrap_or_else(|error| {
-        report.lacks(RIGHT, error.code());
+        report.lacks(REQUIRED_PERMISSION, error.code());
         Vec::new()
     });
     let mut retentions = BTreeMap::new();
     for (topic, described) in inventory.topics.iter().zip(described) {
         match described {
             Ok(described) => {
-                settings::judge_topic(report, &topic.name, &described);
+                settings::check_topic_config(report, &topic.name, &described);
                 retentions.insert(topic.name.clone(), retention::rules_of(&described));
             }
-            Err(refusal) => drop(report.lacks(RIGHT, refusal.code).insert(topic.name.clone())),
+            Err(refusal) => drop(report.lacks(REQUIRED_PERMISSION, refusal.code).insert(topic.name.clone())),
         }
     }
     retentions
 }
 
 /// Checks the broker settings. Returns those of one broker, or an empty list if no broker reports them.
-async fn judge_brokers(
+async fn check_broker_configs(
     source: &KafkaClient,
     inventory: &TopicInventory,
     of_target: &[ConfigDescription],
-    report: &mut MoveReport,
+    report: &mut MigrationCheckReport,
 ) -> Vec<ConfigDescription> {
     let mut last = Vec::new();
     for broker in inventory.cluster.brokers.iter().map(|broker| ConfigResource::Broker(broker.id)) {
         let described = source.describe_configs(&broker).await;
         if let Some(described) = report.ok_or_report("broker settings, plugins and super users", described).flatten() {
-            settings::judge_broker(report, &broker.to_string(), &described, of_target);
+            settings::check_broker_config(report, &broker.to_string(), &described, of_target);
             last = described;
         }
     }

@@ -7,17 +7,17 @@ use serde::Serialize;
 
 use super::rules::{DENIED, FindingLevel, FindingRule, UNCHECKED, UNREADABLE};
 use ottla_base::error::ErrorCode;
-use ottla_base::phrases::{byte_size, counted, printable, time_span};
+use ottla_base::phrases::{byte_size, counted, format_duration, printable};
 use ottla_client::ClientError;
 
 /// Limits for the text output. The JSON output is complete.
 const ITEMS_MAX: usize = 40;
-const PLACES_MAX: usize = 5;
+const LOCATIONS_MAX: usize = 5;
 const LINE_WIDTH: usize = 116;
 
 /// The result of a check.
 #[derive(Clone, Default, Debug, Serialize)]
-pub struct MoveReport {
+pub struct MigrationCheckReport {
     pub cluster_id: String,
     pub brokers: usize,
     pub topics: usize,
@@ -35,7 +35,7 @@ pub struct MoveReport {
     pub rate: Option<CopyRate>,
     pub copy_ms: Option<i64>,
     /// The most severe first.
-    pub findings: Vec<MoveFinding>,
+    pub findings: Vec<MigrationFinding>,
 }
 
 /// The throughput that the estimated copy time is based on.
@@ -48,14 +48,14 @@ pub struct CopyRate {
 
 /// One kind of finding, with all the items that it applies to.
 #[derive(Clone, Debug, Serialize)]
-pub struct MoveFinding {
+pub struct MigrationFinding {
     #[serde(flatten)]
     pub rule: FindingRule,
     /// Maps each item, such as a setting with its value, to the topics, partitions or brokers that have it.
     pub items: BTreeMap<String, BTreeSet<String>>,
 }
 
-impl MoveReport {
+impl MigrationCheckReport {
     /// True if a finding blocks the migration.
     pub fn is_blocked(&self) -> bool {
         self.count(FindingLevel::Blocker) > 0
@@ -64,7 +64,7 @@ impl MoveReport {
     /// Adds an item to a rule's finding, and returns the item's set of locations.
     pub(super) fn find(&mut self, rule: FindingRule, item: impl Into<String>) -> &mut BTreeSet<String> {
         let at = self.findings.binary_search_by_key(&rule, |finding| finding.rule).unwrap_or_else(|at| {
-            self.findings.insert(at, MoveFinding { rule, items: BTreeMap::new() });
+            self.findings.insert(at, MigrationFinding { rule, items: BTreeMap::new() });
             at
         });
         self.findings[at].items.entry(item.into()).or_default()
@@ -111,11 +111,11 @@ impl MoveReport {
         let origin = rate.sample_bytes.map_or("as specified by --rate".into(), |bytes| {
             format!("measured by reading {} on this machine; copying to the target may be slower", byte_size(bytes))
         });
-        format!("about {} at {}/s, {origin}", time_span(copy_ms), byte_size(rate.bytes_per_second))
+        format!("about {} at {}/s, {origin}", format_duration(copy_ms), byte_size(rate.bytes_per_second))
     }
 }
 
-impl fmt::Display for MoveReport {
+impl fmt::Display for MigrationCheckReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let known = |count: Option<usize>, noun| {
             count.map_or(format!("an unknown number of {noun}s"), |count| counted(count, noun))
@@ -145,28 +145,28 @@ impl fmt::Display for MoveReport {
     }
 }
 
-impl fmt::Display for MoveFinding {
+impl fmt::Display for MigrationFinding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let FindingRule { level, what, cure, .. } = self.rule;
-        wrapped(f, ["BLOCKER", "TASK", "NOTE"][level as usize], &format!("{what}."))?;
+        write_wrapped(f, ["BLOCKER", "TASK", "NOTE"][level as usize], &format!("{what}."))?;
         for (item, places) in self.items.iter().take(ITEMS_MAX) {
-            let named = Vec::from_iter(places.iter().take(PLACES_MAX).map(String::as_str)).join(", ");
+            let named = Vec::from_iter(places.iter().take(LOCATIONS_MAX).map(String::as_str)).join(", ");
             let line = match places.len() {
                 0 => item.clone(),
-                1..=PLACES_MAX => format!("{item}: {named}"),
-                count => format!("{item}: {named} and {} more", count - PLACES_MAX),
+                1..=LOCATIONS_MAX => format!("{item}: {named}"),
+                count => format!("{item}: {named} and {} more", count - LOCATIONS_MAX),
             };
             writeln!(f, "          {}", printable(&line))?;
         }
         if self.items.len() > ITEMS_MAX {
             writeln!(f, "          and {} more (see --json)", self.items.len() - ITEMS_MAX)?;
         }
-        wrapped(f, "  fix", cure)
+        write_wrapped(f, "  fix", cure)
     }
 }
 
 /// Writes text next to its label, wrapped to fit a terminal.
-fn wrapped(f: &mut fmt::Formatter<'_>, label: &str, text: &str) -> fmt::Result {
+fn write_wrapped(f: &mut fmt::Formatter<'_>, label: &str, text: &str) -> fmt::Result {
     let mut line = format!("{label:7}");
     for word in text.split(' ') {
         if line.len() + word.len() >= LINE_WIDTH {

@@ -7,14 +7,14 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::logs::ReadableLogs;
-use super::report::MoveReport;
+use super::report::MigrationCheckReport;
 use super::rules::{EXPIRING, EXPIRING_READ};
 use super::settings::value_of;
 use crate::migrate::inventory::TopicInventory;
 use ottla_admin::mirrors::RetentionForecast;
 use ottla_base::ids::{Offset, WallMillis};
 use ottla_base::phrases::counted;
-use ottla_client::{ConfigDescription, KafkaClient, PartitionName, StoredCommits, Visible};
+use ottla_client::{ConfigDescription, IsolationLevel, KafkaClient, PartitionName, StoredCommits};
 use ottla_offline::{Chunk, RetentionSettings, forecast};
 
 const CHUNK_BYTES: u64 = 1 << 20;
@@ -36,13 +36,13 @@ impl ExpiringLogs {
         inventory: &TopicInventory,
         logs: &ReadableLogs,
         rules: &BTreeMap<String, RetentionSettings>,
-        report: &mut MoveReport,
+        report: &mut MigrationCheckReport,
     ) -> ExpiringLogs {
         let now_ms = client.env().wall_ms();
         let limited = || logs.iter().filter_map(|(name, log)| Some((name, log, rules.get(&name.topic)?)));
         let by_time = limited().filter(|(_, log, rules)| rules.delete && !log.is_empty() && rules.retention_ms >= 0);
         let times = by_time.map(|(name, _, rules)| (name.clone(), now_ms.saturating_sub(rules.retention_ms).max(0)));
-        let mut young = client.offsets_at(&times.collect(), Visible::Everything).await;
+        let mut young = client.offsets_at(&times.collect(), IsolationLevel::Everything).await;
         let mut found = BTreeMap::new();
         for (name, log, rules) in limited() {
             let first_young = young.remove(name).and_then(|offset| report.ok_or_report("record timestamps", offset));
@@ -63,7 +63,7 @@ impl ExpiringLogs {
 
     /// Reports the expiring records that a group has not consumed yet. A group whose offset is below the log start has
     /// already lost records.
-    pub(super) fn judge_group(&self, group: &str, commits: &StoredCommits, report: &mut MoveReport) {
+    pub(super) fn check_group_expiry(&self, group: &str, commits: &StoredCommits, report: &mut MigrationCheckReport) {
         for (name, commit) in commits {
             let Some(forecast) = self.0.get(name).filter(|it| it.offsets.contains(&commit.offset)) else { continue };
             let unread = counted(forecast.unread(commit.offset), "record");
@@ -73,7 +73,7 @@ impl ExpiringLogs {
     }
 
     /// Reports the expiring partitions of the topics that were not already reported as blockers because of a group.
-    pub(super) fn finish(self, report: &mut MoveReport) {
+    pub(super) fn finish(self, report: &mut MigrationCheckReport) {
         for (name, forecast) in self.0 {
             let item = format!("set {} on {}", forecast.remedy(), name.topic);
             if !report.findings.iter().any(|it| it.rule == EXPIRING && it.items.contains_key(&item)) {

@@ -3,17 +3,17 @@
 //! Kafka hides the value of every key that is not in its own table, such as `super.users`, so only the names of those
 //! are known.
 
-use super::report::MoveReport;
+use super::report::MigrationCheckReport;
 use super::rules::{
     BROKER_SETTINGS, FUTURE_TIMESTAMPS, FindingRule, INHERITED, KERBEROS, LEFT_OUT, NO_EFFECT, OLD_FORMATS, PLUGIN,
     REFUSED_VALUE, SECURITY_PLUGIN, SUPER_USERS, TIERED,
 };
-use ottla_admin::mirror_settings::{is_of_the_cluster, is_of_the_source};
+use ottla_admin::mirror_settings::{is_cluster_dependent, is_source_only};
 use ottla_client::{ConfigDescription, ConfigSource, ConfigValue};
-use ottla_config::{Honoured, SettingRow, broker_row, topic_row};
+use ottla_config::{SettingRow, SettingSupport, broker_row, topic_row};
 
 /// Prefixes of the keys that configure a node's location and how it finds other nodes. The target has its own values.
-const OF_THE_NODE: [&str; 13] = [
+const NODE_KEY_PREFIXES: [&str; 13] = [
     "advertised.",
     "broker.id",
     "broker.rack",
@@ -29,11 +29,11 @@ const OF_THE_NODE: [&str; 13] = [
     "zookeeper.",
 ];
 /// A key that contains one of these words refers to Java classes.
-const OF_CLASSES: [&str; 5] = ["class", "classes", "interceptor", "interceptors", "reporters"];
+const CLASS_KEY_WORDS: [&str; 5] = ["class", "classes", "interceptor", "interceptors", "reporters"];
 const RACK_AWARE: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
 /// Adds the findings about one topic.
-pub(super) fn judge_topic(report: &mut MoveReport, topic: &str, settings: &[ConfigDescription]) {
+pub(super) fn check_topic_config(report: &mut MigrationCheckReport, topic: &str, settings: &[ConfigDescription]) {
     for ConfigDescription { effective, .. } in settings {
         if let Some(rule) = topic_rule(effective) {
             report.find_at(rule, assignment(effective), topic);
@@ -45,8 +45,8 @@ pub(super) fn judge_topic(report: &mut MoveReport, topic: &str, settings: &[Conf
 }
 
 /// Adds the findings about one broker. `of_target` are the settings of a broker of the target, if there is one.
-pub(super) fn judge_broker(
-    report: &mut MoveReport,
+pub(super) fn check_broker_config(
+    report: &mut MigrationCheckReport,
     broker: &str,
     settings: &[ConfigDescription],
     of_target: &[ConfigDescription],
@@ -83,25 +83,25 @@ fn topic_rule(ConfigValue { name, value, source }: &ConfigValue) -> Option<Findi
     }
     // A value that is inherited from the brokers and not migrated is reported for the brokers, not for the topic.
     let is_own = *source == ConfigSource::Topic;
-    let Some(row) = topic_row(name).filter(|_| !is_of_the_source(name)) else { return is_own.then_some(LEFT_OUT) };
+    let Some(row) = topic_row(name).filter(|_| !is_source_only(name)) else { return is_own.then_some(LEFT_OUT) };
     match row.honoured {
         _ if is_default(row, value) => None,
-        Honoured::Ignored(_) => is_own.then_some(NO_EFFECT),
+        SettingSupport::Ignored(_) => is_own.then_some(NO_EFFECT),
         _ if !row.accepts(value) => Some(REFUSED_VALUE),
-        _ => (!is_own && !is_of_the_cluster(name)).then_some(INHERITED),
+        _ => (!is_own && !is_cluster_dependent(name)).then_some(INHERITED),
     }
 }
 
 fn broker_rule(ConfigValue { name, value, .. }: &ConfigValue, at_target: Option<&str>) -> Option<FindingRule> {
-    let is_class = name.split('.').any(|word| OF_CLASSES.contains(&word)) || name == "security.providers";
+    let is_class = name.split('.').any(|word| CLASS_KEY_WORDS.contains(&word)) || name == "security.providers";
     match (name.as_str(), value.as_deref()) {
         ("super.users", _) => return Some(SUPER_USERS),
         ("remote.log.storage.system.enable", Some("true")) => return Some(TIERED),
-        _ if OF_THE_NODE.iter().any(|prefix| name.starts_with(prefix)) => return None,
+        _ if NODE_KEY_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) => return None,
         _ => {}
     }
     let Some(row) = broker_row(name) else { return Some(if is_class { PLUGIN } else { NO_EFFECT }) };
-    let is_ignored = matches!(row.honoured, Honoured::Ignored(_));
+    let is_ignored = matches!(row.honoured, SettingSupport::Ignored(_));
     let Some(value) = value.as_deref() else { return Some(if is_ignored { NO_EFFECT } else { BROKER_SETTINGS }) };
     let is_foreign_selector = name == "replica.selector.class" && value != RACK_AWARE;
     match row.accepts(value) {
@@ -194,8 +194,8 @@ mod tests {
             (sasl, "", "kerberos"),
             ("sasl.enabled.mechanisms=PLAIN,GSSAPI", "", "broker-settings kerberos"),
         ] {
-            let mut report = MoveReport::default();
-            judge_broker(&mut report, "1", &settings(text, Static), &settings(of_target, Static));
+            let mut report = MigrationCheckReport::default();
+            check_broker_config(&mut report, "1", &settings(text, Static), &settings(of_target, Static));
             assert_eq!(Vec::from_iter(report.findings.iter().map(|it| it.rule.code)).join(" "), expected, "{text}");
             assert_eq!(report.is_blocked(), expected == "security-plugin", "{text}");
         }

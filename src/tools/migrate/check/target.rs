@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::report::MoveReport;
+use super::report::MigrationCheckReport;
 use super::rules::{CLASH, FEWER_REPLICAS, LOST_ENCRYPTION, MIRRORED, NO_AUTHORIZER, UNCHECKED};
 use crate::migrate::inventory::TopicInventory;
 use ottla_base::error::ErrorCode;
@@ -14,14 +14,18 @@ use ottla_security::acl::AclFilter;
 type TopicIds = BTreeMap<String, u128>;
 
 /// Adds the findings that prevent migrating the source's topics and ACLs to the target.
-pub(super) async fn find(clients: [&KafkaClient; 2], [source, target]: [&TopicInventory; 2], report: &mut MoveReport) {
+pub(super) async fn find(
+    clients: [&KafkaClient; 2],
+    [source, target]: [&TopicInventory; 2],
+    report: &mut MigrationCheckReport,
+) {
     let ours = report.ok_or_report("topic IDs", topic_ids(clients[0]).await);
     if let Some((mut ours, mut theirs)) =
         ours.zip(report.ok_or_report("topics on the target", topic_ids(clients[1]).await))
     {
         ours.retain(|name, _| source.topic(name).is_some());
         theirs.extend(target.hidden.iter().map(|name| (name.clone(), 0)));
-        judge_names(&ours, &theirs, report);
+        check_name_conflicts(&ours, &theirs, report);
     }
     if let Err(error) = &target.sizes {
         report.find_at(
@@ -68,7 +72,7 @@ async fn topic_ids(client: &KafkaClient) -> Result<TopicIds, ClientError> {
 }
 
 /// Pure. Finds name conflicts. A cluster does not allow two topics whose names differ only in `.` and `_`.
-fn judge_names(source: &TopicIds, target: &TopicIds, report: &mut MoveReport) {
+fn check_name_conflicts(source: &TopicIds, target: &TopicIds, report: &mut MigrationCheckReport) {
     let taken: BTreeMap<_, _> = target.iter().map(|(name, id)| (name.replace('.', "_"), (name, id))).collect();
     for (name, id) in source {
         match taken.get(&name.replace('.', "_")) {
@@ -89,8 +93,12 @@ mod tests {
     fn a_name_clashes_unless_the_id_is_the_same() {
         let ids = |topics: &[(&str, u128)]| topics.iter().map(|(name, id)| (name.to_string(), *id)).collect();
         let source = ids(&[("new", 1), ("same", 2), ("other", 3), ("a.b", 4), ("no-id", 0)]);
-        let mut report = MoveReport::default();
-        judge_names(&source, &ids(&[("same", 2), ("other", 9), ("a_b", 4), ("no-id", 0), ("own", 1)]), &mut report);
+        let mut report = MigrationCheckReport::default();
+        check_name_conflicts(
+            &source,
+            &ids(&[("same", 2), ("other", 9), ("a_b", 4), ("no-id", 0), ("own", 1)]),
+            &mut report,
+        );
         let found = report.findings.iter().map(|it| (it.rule, Vec::from_iter(it.items.keys().map(String::as_str))));
         assert_eq!(found.collect::<Vec<_>>(), [(CLASH, vec!["a.b", "no-id", "other"]), (MIRRORED, vec!["same"])]);
     }

@@ -6,12 +6,12 @@
 use std::time::Duration;
 
 use super::logs::ReadableLogs;
-use super::report::MoveReport;
+use super::report::MigrationCheckReport;
 use super::rules::{FindingRule, HANGING, LONG_TRANSACTION};
 use crate::migrate::inventory::offsets_at;
 use ottla_base::error::ErrorCode;
-use ottla_base::phrases::time_span;
-use ottla_client::{CoordinatedTransaction, KafkaClient, LATEST, PartitionName, PartitionProducer, Visible};
+use ottla_base::phrases::format_duration;
+use ottla_client::{CoordinatedTransaction, IsolationLevel, KafkaClient, LATEST, PartitionName, PartitionProducer};
 
 /// The pause between the two checks. Most transactions end within it.
 const PAUSE: Duration = Duration::from_secs(2);
@@ -32,15 +32,17 @@ pub(super) async fn find(
     client: &KafkaClient,
     logs: &ReadableLogs,
     mut evidence: TransactionEvidence,
-    report: &mut MoveReport,
+    report: &mut MigrationCheckReport,
 ) {
     let mut held = Vec::new();
-    for (name, stable) in offsets_at(client, &Vec::from_iter(logs.keys().cloned()), LATEST, Visible::Committed).await {
+    for (name, stable) in
+        offsets_at(client, &Vec::from_iter(logs.keys().cloned()), LATEST, IsolationLevel::Committed).await
+    {
         if report.ok_or_report(WHAT, stable).is_some_and(|stable| stable < logs[&name].end) {
             held.push(name);
         }
     }
-    let before = open_in(client, held.clone(), report).await;
+    let before = open_transactions_in(client, held.clone(), report).await;
     if before.is_empty() {
         return;
     }
@@ -51,7 +53,7 @@ pub(super) async fn find(
         listed => report.ok_or_report(WHAT, listed),
     };
     client.env().sleep(PAUSE).await;
-    for (name, producer) in open_in(client, held, report).await {
+    for (name, producer) in open_transactions_in(client, held, report).await {
         let Some(start) = producer.transaction_start else { continue };
         let place = |it: &PartitionProducer| (it.id, it.transaction_start);
         if !before.iter().any(|(of, earlier)| *of == name && place(earlier) == place(&producer)) {
@@ -59,17 +61,17 @@ pub(super) async fn find(
         }
         let idle_ms = (producer.last_timestamp_ms >= 0).then(|| client.env().wall_ms() - producer.last_timestamp_ms);
         let known = coordinated.as_ref().and_then(|coordinated| coordinated.get(&producer.id));
-        if let Some((rule, why)) = judge(&name, known, idle_ms.unwrap_or(0), evidence) {
+        if let Some((rule, why)) = classify_transaction(&name, known, idle_ms.unwrap_or(0), evidence) {
             report.find_at(rule, format!("{name}, offset {start}, producer {}", producer.id), why);
         }
     }
 }
 
 /// The producers that have a transaction open in these partitions.
-async fn open_in(
+async fn open_transactions_in(
     client: &KafkaClient,
     partitions: Vec<PartitionName>,
-    report: &mut MoveReport,
+    report: &mut MigrationCheckReport,
 ) -> Vec<(PartitionName, PartitionProducer)> {
     let mut open = Vec::new();
     for (name, producers) in client.describe_producers(partitions).await {
@@ -80,13 +82,13 @@ async fn open_in(
 }
 
 /// Classifies an open transaction. `None` if its coordinator will end it. Pure.
-fn judge(
+fn classify_transaction(
     partition: &PartitionName,
     known: Option<&CoordinatedTransaction>,
     idle_ms: i64,
     evidence: TransactionEvidence,
 ) -> Option<(FindingRule, String)> {
-    let idle = format!("its last record is {} old", time_span(idle_ms));
+    let idle = format!("its last record is {} old", format_duration(idle_ms));
     Some(match known {
         Some(known) if known.state.starts_with("Prepare") || known.partitions.contains(partition) => return None,
         Some(known) => (
@@ -116,7 +118,7 @@ mod tests {
                 partitions: [PartitionName::new("t", partition)].into(),
             });
             let evidence = TransactionEvidence { is_list_complete, timeout_max_ms: 1000 };
-            judge(&PartitionName::new("t", 0), known.as_ref(), idle_ms, evidence).map(|(rule, _)| rule)
+            classify_transaction(&PartitionName::new("t", 0), known.as_ref(), idle_ms, evidence).map(|(rule, _)| rule)
         };
         assert_eq!(check(Some(("Ongoing", 0)), 5000, true), None);
         assert_eq!(check(Some(("PrepareCommit", 1)), 5000, true), None);

@@ -13,7 +13,7 @@ use ottla_security::acl::{Acl, AclFilter};
 pub(super) async fn compare_acls([source, target]: [&KafkaClient; 2], plan: &ComparisonPlan) -> ComparisonReport {
     let mut report = ComparisonReport::default();
     let mut unread = |side, why: ClientError| {
-        report.could_not_read("ACLs", side, format_args!("{}; use --no-acls to skip ACLs", String::from(why)));
+        report.record_read_failure("ACLs", side, format_args!("{}; use --no-acls to skip ACLs", String::from(why)));
     };
     let Ok(Some(theirs)) = acls_of(source).await.map_err(|why| unread(Source, why)) else { return report };
     let Ok(ours) = acls_of(target).await.map_err(|why| unread(Target, why)) else { return report };
@@ -21,7 +21,7 @@ pub(super) async fn compare_acls([source, target]: [&KafkaClient; 2], plan: &Com
     let missing = missing.map(|acl| (acl, "is missing on the target"));
     let extra = ours.iter().flat_map(|ours| ours.difference(&theirs)).map(|acl| (acl, "exists only on the target"));
     for (acl, how) in missing.chain(extra).filter(|(acl, _)| plan.scope.acls.has(acl) && !may_be_fence(acl)) {
-        report.differs(plan.named_max, || Discrepancy {
+        report.record_difference(plan.listed_max, || Discrepancy {
             kind: DiscrepancyKind::Acl,
             group: None,
             topic: acl.pattern.name.clone(),

@@ -4,13 +4,15 @@
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::plan::{ComparisonPlan, MoveMoment};
+use super::plan::{ComparisonPlan, MigrationStage};
 use super::report::ComparedSide::{Source, Target};
 use super::report::{ComparedSide, ComparisonReport, Discrepancy, DiscrepancyKind};
 use crate::migrate::inventory::{WholeNamePattern, is_included};
 use ottla_base::phrases::counted;
 use ottla_client::migration::share_positions;
-use ottla_client::{ClientError, GroupFamily, GroupListing, KafkaClient, PartitionName, StoredCommit, StoredCommits};
+use ottla_client::{
+    ClientError, GroupListing, KafkaClient, ListedGroupType, PartitionName, StoredCommit, StoredCommits,
+};
 
 /// The number of groups whose offsets are held in memory at once.
 const GROUPS_AT_ONCE: usize = 256;
@@ -28,13 +30,17 @@ pub(super) async fn compare_groups(
         match clients[side as usize].list_groups().await {
             Ok(groups) => listed[side as usize].extend(groups.into_iter().map(|group| (group.id.clone(), group))),
             Err(error) => {
-                report.could_not_read("group list", side, String::from(error));
+                report.record_read_failure("group list", side, String::from(error));
                 return report;
             }
         }
     }
     for pattern in patterns.iter().filter(|pattern| !listed[0].keys().any(|id| pattern.matches(id))) {
-        report.could_not_read(format_args!("--groups {pattern}"), Source, "no matching group is visible to this user");
+        report.record_read_failure(
+            format_args!("--groups {pattern}"),
+            Source,
+            "no matching group is visible to this user",
+        );
     }
     let chosen = listed.iter().flat_map(BTreeMap::keys).filter(|id| is_included(patterns, id));
     let (ids, excluded): (BTreeSet<&String>, BTreeSet<&String>) = chosen.partition(|id| plan.scope.groups.has(id));
@@ -47,13 +53,13 @@ pub(super) async fn compare_groups(
         let of_source = commits(clients[0], &listed[0], ids).await;
         for ((id, source), target) in ids.iter().zip(of_source).zip(of_target) {
             match (source, target) {
-                (Err(error), _) => report.could_not_read(format_args!("group {id}"), Source, String::from(error)),
-                (_, Err(error)) => report.could_not_read(format_args!("group {id}"), Target, String::from(error)),
+                (Err(error), _) => report.record_read_failure(format_args!("group {id}"), Source, String::from(error)),
+                (_, Err(error)) => report.record_read_failure(format_args!("group {id}"), Target, String::from(error)),
                 (Ok(mut source), Ok(mut target)) => {
                     source.retain(|name, _| is_compared(&name.topic));
                     target.retain(|name, _| is_compared(&name.topic));
                     report.add(compare_commits(id, &source, &target, plan));
-                    if let Some(group) = listed[0].get(*id).filter(|group| group.family == GroupFamily::Share) {
+                    if let Some(group) = listed[0].get(*id).filter(|group| group.family == ListedGroupType::Share) {
                         let positions = share_positions(clients[0], group).await.unwrap_or_default();
                         let compared = positions.iter().filter(|(name, _)| is_compared(&name.topic));
                         if let repeats @ 1.. = compared.map(|(_, position)| position.repeats).sum::<i64>() {
@@ -106,8 +112,8 @@ pub(super) fn compare_commits(
                 report.equal_group_offsets += 1;
                 continue;
             }
-            (Ordering::Less | Ordering::Equal, MoveMoment::WhileMirroring)
-            | (Ordering::Greater | Ordering::Equal, MoveMoment::AfterStop) => {
+            (Ordering::Less | Ordering::Equal, MigrationStage::WhileMirroring)
+            | (Ordering::Greater | Ordering::Equal, MigrationStage::AfterStop) => {
                 moved_on += 1;
                 continue;
             }
@@ -122,10 +128,17 @@ pub(super) fn compare_commits(
         let group = Some(group.to_owned());
         let topic = name.topic.clone();
         let partition = Some(name.partition);
-        report.differs(plan.named_max, || Discrepancy { kind, group, topic, partition, offset: None, detail });
+        report.record_difference(plan.listed_max, || Discrepancy {
+            kind,
+            group,
+            topic,
+            partition,
+            offset: None,
+            detail,
+        });
     }
     if moved_on > 0 {
-        let ahead = if plan.moment == MoveMoment::AfterStop { Target } else { Source };
+        let ahead = if plan.moment == MigrationStage::AfterStop { Target } else { Source };
         let why = format!(
             "{ahead} has more recent committed offsets than the other cluster in {}",
             counted(moved_on, "partition")

@@ -20,12 +20,12 @@ use std::collections::BTreeSet;
 
 use super::inventory::{SAME_CLUSTER, TopicInventory};
 use ottla_client::{ClientError, ConfigDescription, KafkaClient};
-use partition::PartitionWalk;
+use partition::PartitionComparison;
 use report::ComparedSide::{self, Source, Target};
 
-pub use plan::{ComparisonPlan, MoveMoment};
+pub use plan::{ComparisonPlan, MigrationStage};
 pub use reading::ComparisonProgress;
-pub use report::{ComparisonRemark, ComparisonReport, Discrepancy, DiscrepancyKind};
+pub use report::{ComparisonNote, ComparisonReport, Discrepancy, DiscrepancyKind};
 
 /// Compares two clusters. Fails if either cannot list its topics, or if the plan is not valid for them.
 pub async fn run(
@@ -40,11 +40,11 @@ pub async fn run(
     if of_source.is_same_cluster(&of_target) {
         return Err(SAME_CLUSTER.into());
     }
-    of_source.check_choice(&plan.topics)?;
+    of_source.check_selection(&plan.topics)?;
     let clients = [source, target];
     let inventories = [&of_source, &of_target];
     let mut report = compare_topics(inventories, plan);
-    let walks = plan_walks(clients, inventories, plan, &mut report).await;
+    let walks = plan_comparisons(clients, inventories, plan, &mut report).await;
     if let Some(patterns) = &plan.groups {
         let is_compared = |topic: &str| of_source.topic(topic).is_some() && of_target.topic(topic).is_some();
         report.add(groups::compare_groups(clients, patterns, is_compared, plan).await);
@@ -57,7 +57,7 @@ pub async fn run(
     if plan.has_acls {
         report.add(Box::pin(users::compare_users(clients, plan)).await);
     }
-    report.add(reading::walk_all(clients, walks, progress).await);
+    report.add(reading::run_comparisons(clients, walks, progress).await);
     report.differences.sort_by(|a, b| (&a.group, &a.topic, a.partition).cmp(&(&b.group, &b.topic, b.partition)));
     Ok(report)
 }
@@ -67,11 +67,11 @@ fn compare_topics(inventories @ [source, target]: [&TopicInventory; 2], plan: &C
     let mut report = ComparisonReport::default();
     for (side, inventory) in ComparedSide::BOTH.into_iter().zip(inventories) {
         for topic in inventory.hidden.iter().filter(|topic| side == Source || source.topic(topic).is_some()) {
-            report.could_not_read(topic, side, "not authorized to describe the topic");
+            report.record_read_failure(topic, side, "not authorized to describe the topic");
         }
     }
     if source.topics.is_empty() && source.hidden.is_empty() {
-        report.could_not_read(
+        report.record_read_failure(
             "topics",
             Source,
             "there are no topics to compare, or this user is not authorized to describe any",
@@ -89,7 +89,7 @@ fn compare_topics(inventories @ [source, target]: [&TopicInventory; 2], plan: &C
         let ours = topic.partitions.len();
         let (kind, detail) = match target.topic(&topic.name).map(|topic| topic.partitions.len()) {
             Some(theirs) if theirs == ours => continue,
-            Some(theirs) if theirs > ours && plan.moment == MoveMoment::AfterStop => {
+            Some(theirs) if theirs > ours && plan.moment == MigrationStage::AfterStop => {
                 report.leave_out(&topic.name, format_args!("partitions {ours} and above exist only on the target"));
                 continue;
             }
@@ -100,7 +100,14 @@ fn compare_topics(inventories @ [source, target]: [&TopicInventory; 2], plan: &C
             ),
         };
         let topic = topic.name.clone();
-        report.differs(usize::MAX, || Discrepancy { kind, group: None, topic, partition: None, offset: None, detail });
+        report.record_difference(usize::MAX, || Discrepancy {
+            kind,
+            group: None,
+            topic,
+            partition: None,
+            offset: None,
+            detail,
+        });
     }
     for topic in &target.topics {
         if source.topic(&topic.name).is_none() && !source.hidden.contains(&topic.name) {
@@ -111,12 +118,12 @@ fn compare_topics(inventories @ [source, target]: [&TopicInventory; 2], plan: &C
 }
 
 /// Creates a walk for each partition that both sides have, in name order.
-async fn plan_walks(
+async fn plan_comparisons(
     clients: [&KafkaClient; 2],
     [source, target]: [&TopicInventory; 2],
     plan: &ComparisonPlan,
     report: &mut ComparisonReport,
-) -> Vec<PartitionWalk> {
+) -> Vec<PartitionComparison> {
     let mut compacted = compacted_topics(clients[0], source).await;
     compacted.extend(compacted_topics(clients[1], target).await);
     let mut of_target = target.extents(clients[1]).await;
@@ -124,11 +131,11 @@ async fn plan_walks(
     for (name, ours) in source.extents(clients[0]).await {
         match (ours, of_target.remove(&name)) {
             (_, None) => {}
-            (Err(why), _) => report.could_not_read(name, Source, why),
-            (_, Some(Err(why))) => report.could_not_read(name, Target, why),
+            (Err(why), _) => report.record_read_failure(name, Source, why),
+            (_, Some(Err(why))) => report.record_read_failure(name, Target, why),
             (Ok(ours), Some(Ok(theirs))) => {
                 let is_compacted = compacted.contains(name.topic.as_str());
-                walks.push(PartitionWalk::new(name, [ours, theirs], is_compacted, plan));
+                walks.push(PartitionComparison::new(name, [ours, theirs], is_compacted, plan));
             }
         }
     }

@@ -9,8 +9,8 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::compaction::CompactionLedger;
-use super::plan::{ComparisonPlan, MoveMoment};
+use super::compaction::CompactionDiffTracker;
+use super::plan::{ComparisonPlan, MigrationStage};
 use super::report::ComparedSide::{Source, Target};
 use super::report::{ComparedSide, ComparisonReport, Discrepancy, DiscrepancyKind};
 use ottla_base::ids::Offset;
@@ -22,16 +22,16 @@ const AFTER_STOP: &str =
     "if the target has been in use since the cutover, add --after-stop to ignore the changes made since then";
 
 /// The state of the comparison of one partition.
-pub(super) struct PartitionWalk {
+pub(super) struct PartitionComparison {
     pub name: PartitionName,
-    moment: MoveMoment,
-    named_max: usize,
+    moment: MigrationStage,
+    listed_max: usize,
     at: Offset,
     /// The high watermarks when the comparison began; it ends at the lower one.
     ends: [Offset; 2],
     fetched: [FetchedLog; 2],
     /// `None` unless the topic is compacted.
-    ledger: Option<CompactionLedger>,
+    ledger: Option<CompactionDiffTracker>,
     has_failed: bool,
     found: ComparisonReport,
 }
@@ -45,9 +45,9 @@ struct FetchedLog {
 }
 
 /// A record with its batch.
-type PlacedRecord<'a> = (&'a BatchHeader, &'a Record);
+type RecordInBatch<'a> = (&'a BatchHeader, &'a Record);
 
-impl PartitionWalk {
+impl PartitionComparison {
     /// Creates a walk over the offsets that are in both `extents`. Offsets that only one side has are reported
     /// immediately.
     pub(super) fn new(
@@ -55,16 +55,16 @@ impl PartitionWalk {
         extents: [Range<Offset>; 2],
         is_compacted: bool,
         plan: &ComparisonPlan,
-    ) -> PartitionWalk {
+    ) -> PartitionComparison {
         let [source, target] = extents;
-        let mut walk = PartitionWalk {
+        let mut walk = PartitionComparison {
             name,
             moment: plan.moment,
-            named_max: plan.named_max,
+            listed_max: plan.listed_max,
             at: source.start.min(target.start),
             ends: [source.end, target.end],
             fetched: Default::default(),
-            ledger: is_compacted.then(CompactionLedger::default),
+            ledger: is_compacted.then(CompactionDiffTracker::default),
             has_failed: false,
             found: ComparisonReport::default(),
         };
@@ -82,7 +82,8 @@ impl PartitionWalk {
         (self.offsets_left() > 0 && self.fetched[side as usize].batches.is_empty()).then_some(self.at)
     }
 
-    /// Adds a side's response to a fetch at [`PartitionWalk::wanted`]. Returns false if it contains no complete batch.
+    /// Adds a side's response to a fetch at [`PartitionComparison::wanted`]. Returns false if it contains no complete
+    /// batch.
     pub(super) fn take(&mut self, side: ComparedSide, log: Bytes) -> bool {
         let upgraded = old_formats::upgrade(log, 0);
         let whole = upgraded.and_then(|log| batches(log).collect::<Result<Vec<_>, _>>());
@@ -125,17 +126,17 @@ impl PartitionWalk {
         // Kafka Streams purges processed records from repartition topics.
         let is_purged = self.name.topic.ends_with("-repartition");
         let is_emptied = lacking.start == source && lacking.end == self.ends[Source as usize] && !is_purged;
-        if !lacking.is_empty() && self.moment == MoveMoment::AfterStop && is_emptied {
-            self.found.could_not_read(
+        if !lacking.is_empty() && self.moment == MigrationStage::AfterStop && is_emptied {
+            self.found.record_read_failure(
                 &self.name,
                 Target,
                 format_args!("all records were deleted ({})", span(&lacking)),
             );
-        } else if !lacking.is_empty() && self.moment == MoveMoment::AfterStop {
+        } else if !lacking.is_empty() && self.moment == MigrationStage::AfterStop {
             self.found.leave_out(&self.name, format_args!("{}: deleted on the target", span(&lacking)));
         } else if !lacking.is_empty() {
             let detail = format!("the target has deleted {}, which the source still has; {AFTER_STOP}", span(&lacking));
-            self.differs(DiscrepancyKind::LogStart, lacking.start, detail);
+            self.record_difference(DiscrepancyKind::LogStart, lacking.start, detail);
         }
         self.at = source.max(target);
         self.fetched = Default::default();
@@ -145,7 +146,7 @@ impl PartitionWalk {
     /// Ends the walk, because a side cannot be read any further.
     pub(super) fn fail(&mut self, side: ComparedSide, why: &str) {
         if !std::mem::replace(&mut self.has_failed, true) {
-            self.found.could_not_read(format_args!("{}, {}", self.name, span(&(self.at..self.end()))), side, why);
+            self.found.record_read_failure(format_args!("{}, {}", self.name, span(&(self.at..self.end()))), side, why);
         }
     }
 
@@ -160,15 +161,17 @@ impl PartitionWalk {
         let only = format!("only {ahead} has {}", span(&beyond));
         match (ahead, self.moment) {
             _ if beyond.is_empty() => {}
-            (Source, MoveMoment::WhileMirroring) | (Target, MoveMoment::AfterStop) => {
+            (Source, MigrationStage::WhileMirroring) | (Target, MigrationStage::AfterStop) => {
                 self.found.leave_out(&self.name, only);
             }
-            (Source, MoveMoment::AtRest) => {
+            (Source, MigrationStage::AtRest) => {
                 let detail = format!("{only}; if the mirror is still running, add --while-mirroring");
-                self.differs(DiscrepancyKind::LogEnd, beyond.start, detail);
+                self.record_difference(DiscrepancyKind::LogEnd, beyond.start, detail);
             }
-            (Source, _) => self.differs(DiscrepancyKind::LogEnd, beyond.start, only),
-            (Target, _) => self.differs(DiscrepancyKind::LogEnd, beyond.start, format!("{only}; {AFTER_STOP}")),
+            (Source, _) => self.record_difference(DiscrepancyKind::LogEnd, beyond.start, only),
+            (Target, _) => {
+                self.record_difference(DiscrepancyKind::LogEnd, beyond.start, format!("{only}; {AFTER_STOP}"))
+            }
         }
         self.found.differences.sort_by_key(|difference| difference.offset);
         ComparisonReport { partitions: u64::from(!self.has_failed), ..self.found }
@@ -189,7 +192,7 @@ impl PartitionWalk {
             check_crc(source, source_bytes).map_err(|why| (Source, why))?;
             if let Some(ledger) = self.ledger.as_mut().filter(|ledger| ledger.needs(source)) {
                 for record in records(source_bytes).map_err(|error| (Source, error.to_string()))? {
-                    ledger.see(source, &record, None);
+                    ledger.observe_record(source, &record, None);
                 }
             }
             let count = u64::from(source.records_count.max(0).unsigned_abs());
@@ -215,33 +218,37 @@ impl PartitionWalk {
             match [0, 1].map(|side| if offsets[side] == Some(offset) { records[side].pop_front() } else { None }) {
                 [Some(source), Some(target)] => {
                     if let Some(ledger) = &mut self.ledger {
-                        ledger.see(headers[0], &source, None);
+                        ledger.observe_record(headers[0], &source, None);
                     }
                     match difference((headers[0], &source), (headers[1], &target)) {
-                        Some((kind, detail)) => self.differs(kind, offset, detail),
+                        Some((kind, detail)) => self.record_difference(kind, offset, detail),
                         None => self.found.equal_records += 1,
                     }
                 }
-                [Some(record), None] => self.one_sided(Source, (headers[0], &record)),
-                [None, Some(record)] => self.one_sided(Target, (headers[1], &record)),
+                [Some(record), None] => self.record_one_sided(Source, (headers[0], &record)),
+                [None, Some(record)] => self.record_one_sided(Target, (headers[1], &record)),
                 [None, None] => return,
             }
         }
     }
 
-    fn one_sided(&mut self, holder: ComparedSide, placed @ (header, record): PlacedRecord<'_>) {
-        if !self.ledger.as_mut().is_some_and(|ledger| ledger.see(header, record, Some(holder))) {
-            self.differs(lone_kind(holder), record.offset(header), format!("only {holder} has {}", noun(placed)));
+    fn record_one_sided(&mut self, holder: ComparedSide, placed @ (header, record): RecordInBatch<'_>) {
+        if !self.ledger.as_mut().is_some_and(|ledger| ledger.observe_record(header, record, Some(holder))) {
+            self.record_difference(
+                one_sided_kind(holder),
+                record.offset(header),
+                format!("only {holder} has {}", noun(placed)),
+            );
         }
     }
 
     /// Reports the one-sided records of a compacted partition.
-    fn settle(&mut self, ledger: &CompactionLedger) {
+    fn settle(&mut self, ledger: &CompactionDiffTracker) {
         let mut explained = ledger.seen - ledger.unchecked;
         let mut unchecked = ledger.unchecked;
-        for lone in ledger.unreplaced() {
+        for lone in ledger.unsuperseded() {
             // A tombstone that is missing on the target resurrects a key, unless the target has run its own compaction.
-            if lone.is_tombstone && (lone.holder == Target || self.moment == MoveMoment::AfterStop) {
+            if lone.is_tombstone && (lone.holder == Target || self.moment == MigrationStage::AfterStop) {
                 continue;
             }
             explained -= 1;
@@ -255,7 +262,7 @@ impl PartitionWalk {
                  record has the same key",
                 lone.holder
             );
-            self.differs(lone_kind(lone.holder), lone.offset, detail);
+            self.record_difference(one_sided_kind(lone.holder), lone.offset, detail);
         }
         for (count, why) in [
             (explained, "removed by compaction on either the source or the target"),
@@ -267,12 +274,12 @@ impl PartitionWalk {
         }
     }
 
-    fn differs(&mut self, kind: DiscrepancyKind, offset: Offset, detail: String) {
+    fn record_difference(&mut self, kind: DiscrepancyKind, offset: Offset, detail: String) {
         let PartitionName { topic, partition } = &self.name;
         let partition = Some(*partition);
         let offset = Some(offset);
         let difference = || Discrepancy { kind, group: None, topic: topic.clone(), partition, offset, detail };
-        self.found.differs(self.named_max, difference);
+        self.found.record_difference(self.listed_max, difference);
     }
 }
 
@@ -300,8 +307,8 @@ fn check_crc(header: &BatchHeader, batch: &[u8]) -> Result<(), String> {
 }
 
 /// The first field in which two records of the same offset differ.
-fn difference(source: PlacedRecord<'_>, target: PlacedRecord<'_>) -> Option<(DiscrepancyKind, String)> {
-    let both = |tell: fn(PlacedRecord<'_>) -> String| {
+fn difference(source: RecordInBatch<'_>, target: RecordInBatch<'_>) -> Option<(DiscrepancyKind, String)> {
+    let both = |tell: fn(RecordInBatch<'_>) -> String| {
         format!("{} on the source, {} on the target", tell(source), tell(target))
     };
     let (source_batch, ours) = source;
@@ -312,9 +319,9 @@ fn difference(source: PlacedRecord<'_>, target: PlacedRecord<'_>) -> Option<(Dis
     Some(if has_marker && !is_same_marker {
         (DiscrepancyKind::Marker, both(|placed| noun(placed).into()))
     } else if ours.key != theirs.key {
-        (DiscrepancyKind::Key, unequal_bytes(ours.key.as_deref(), theirs.key.as_deref()))
+        (DiscrepancyKind::Key, describe_byte_diff(ours.key.as_deref(), theirs.key.as_deref()))
     } else if ours.value != theirs.value {
-        (DiscrepancyKind::Value, unequal_bytes(ours.value.as_deref(), theirs.value.as_deref()))
+        (DiscrepancyKind::Value, describe_byte_diff(ours.value.as_deref(), theirs.value.as_deref()))
     } else if ours.headers != theirs.headers {
         let same = ours.headers.iter().zip(&theirs.headers).take_while(|(ours, theirs)| ours == theirs).count();
         let counts = both(|(_, record)| counted(record.headers.len(), "header"));
@@ -322,7 +329,7 @@ fn difference(source: PlacedRecord<'_>, target: PlacedRecord<'_>) -> Option<(Dis
     } else if ours.timestamp(source_batch) != theirs.timestamp(target_batch) {
         (DiscrepancyKind::Timestamp, both(|(batch, record)| record.timestamp(batch).to_string()))
     } else if transaction(source_batch) != transaction(target_batch) {
-        let of = |(batch, _): PlacedRecord<'_>| match batch.is_transactional() {
+        let of = |(batch, _): RecordInBatch<'_>| match batch.is_transactional() {
             true => format!("written in a transaction by producer {}", batch.producer_id),
             false => "not in a transaction".into(),
         };
@@ -332,14 +339,14 @@ fn difference(source: PlacedRecord<'_>, target: PlacedRecord<'_>) -> Option<(Dis
     })
 }
 
-fn unequal_bytes(source: Option<&[u8]>, target: Option<&[u8]>) -> String {
+fn describe_byte_diff(source: Option<&[u8]>, target: Option<&[u8]>) -> String {
     let size = |bytes: Option<&[u8]>| bytes.map_or("null".into(), |bytes| counted(bytes.len(), "byte"));
     let same = source.zip(target).map(|(ours, theirs)| ours.iter().zip(theirs).take_while(|(a, b)| a == b).count());
     let first = same.map(|same| format!("; first difference at byte {}", same + 1)).unwrap_or_default();
     format!("{} on the source, {} on the target{first}", size(source), size(target))
 }
 
-fn noun((batch, record): PlacedRecord<'_>) -> &'static str {
+fn noun((batch, record): RecordInBatch<'_>) -> &'static str {
     match record.key.as_deref() {
         _ if !batch.is_control() => "a record",
         Some([_, _, 0, 0, ..]) => "an abort marker",
@@ -348,7 +355,7 @@ fn noun((batch, record): PlacedRecord<'_>) -> &'static str {
     }
 }
 
-fn lone_kind(holder: ComparedSide) -> DiscrepancyKind {
+fn one_sided_kind(holder: ComparedSide) -> DiscrepancyKind {
     [DiscrepancyKind::Missing, DiscrepancyKind::Extra][holder as usize]
 }
 

@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use futures_util::future::join;
 
-use super::partition::PartitionWalk;
+use super::partition::PartitionComparison;
 use super::report::{ComparedSide, ComparisonReport};
 use crate::migrate::inventory::extents;
-use ottla_client::{ClientError, FetchedBatches, KafkaClient, PartitionName, RetryPolicy, Visible};
+use ottla_client::{ClientError, FetchedBatches, IsolationLevel, KafkaClient, PartitionName, RetryPolicy};
 
 const PARTITIONS_AT_ONCE: usize = 32;
 /// The bytes requested from one side per round, across all partitions.
@@ -32,12 +32,12 @@ pub struct ComparisonProgress {
 }
 
 /// Runs all `walks`, which must be sorted by name, to completion.
-pub(super) async fn walk_all(
+pub(super) async fn run_comparisons(
     clients: [&KafkaClient; 2],
-    walks: Vec<PartitionWalk>,
+    walks: Vec<PartitionComparison>,
     progress: &mut dyn FnMut(ComparisonProgress),
 ) -> ComparisonReport {
-    let offsets = walks.iter().map(PartitionWalk::offsets_left).fold(0, u64::saturating_add);
+    let offsets = walks.iter().map(PartitionComparison::offsets_left).fold(0, u64::saturating_add);
     let mut waiting = walks.into_iter();
     let mut waiting_offsets = offsets;
     let mut report = ComparisonReport::default();
@@ -58,14 +58,19 @@ pub(super) async fn walk_all(
             active.iter_mut().for_each(give_up);
         }
         active.extract_if(.., |walk| walk.offsets_left() == 0).for_each(|walk| report.add(walk.finish()));
-        let offsets_left = active.iter().map(PartitionWalk::offsets_left).fold(waiting_offsets, u64::saturating_add);
+        let offsets_left =
+            active.iter().map(PartitionComparison::offsets_left).fold(waiting_offsets, u64::saturating_add);
         progress(ComparisonProgress { offsets, offsets_left, partitions_left: waiting.len() + active.len() });
     }
     report
 }
 
 /// Fetches the data that the walks need, and advances them. Returns false if none made progress.
-async fn round(clients: [&KafkaClient; 2], walks: &mut [PartitionWalk], timeouts: &mut Vec<ComparedSide>) -> bool {
+async fn round(
+    clients: [&KafkaClient; 2],
+    walks: &mut [PartitionComparison],
+    timeouts: &mut Vec<ComparedSide>,
+) -> bool {
     let [of_source, of_target] = ComparedSide::BOTH.map(|side| fetch(clients[side as usize], side, walks));
     let (of_source, of_target) = join(of_source, of_target).await;
     let mut has_batches = false;
@@ -85,20 +90,20 @@ async fn round(clients: [&KafkaClient; 2], walks: &mut [PartitionWalk], timeouts
         }
     }
     let has_skipped = !out_of_range.is_empty() && skip_deleted(clients, walks, &out_of_range).await;
-    walks.iter_mut().for_each(PartitionWalk::advance);
+    walks.iter_mut().for_each(PartitionComparison::advance);
     has_batches || has_skipped || walks.iter().any(|walk| walk.offsets_left() == 0)
 }
 
-async fn fetch(client: &KafkaClient, side: ComparedSide, walks: &[PartitionWalk]) -> FetchOutcomes {
+async fn fetch(client: &KafkaClient, side: ComparedSide, walks: &[PartitionComparison]) -> FetchOutcomes {
     let bytes = (ROUND_BYTES / walks.len().max(1) as i32).min(PARTITION_BYTES_MAX);
     let wanted = walks.iter().filter_map(|walk| Some((walk.name.clone(), (walk.wanted(side)?, bytes))));
-    client.fetch_many(&wanted.collect(), Visible::Everything, ROUND_BYTES).await
+    client.fetch_many(&wanted.collect(), IsolationLevel::Everything, ROUND_BYTES).await
 }
 
 /// Moves the walks whose offset is out of range to the new log start offset. Returns false if none could continue.
 async fn skip_deleted(
     clients: [&KafkaClient; 2],
-    walks: &mut [PartitionWalk],
+    walks: &mut [PartitionComparison],
     out_of_range: &BTreeMap<PartitionName, ComparedSide>,
 ) -> bool {
     let names: Vec<_> = out_of_range.keys().cloned().collect();
@@ -116,7 +121,7 @@ async fn skip_deleted(
     has_skipped
 }
 
-fn give_up(walk: &mut PartitionWalk) {
+fn give_up(walk: &mut PartitionComparison) {
     if let Some(side) = ComparedSide::BOTH.into_iter().find(|side| walk.wanted(*side).is_some()) {
         walk.fail(side, "the leader returned no records, although the end of its log had not been reached");
     }

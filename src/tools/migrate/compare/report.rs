@@ -36,9 +36,9 @@ pub struct ComparisonReport {
     /// The first differences of each partition and each group.
     pub differences: Vec<Discrepancy>,
     /// Items that should have been compared, but could not be read.
-    pub unread: Vec<ComparisonRemark>,
+    pub unread: Vec<ComparisonNote>,
     /// Items that only one side has, for an expected reason.
-    pub not_compared: Vec<ComparisonRemark>,
+    pub not_compared: Vec<ComparisonNote>,
 }
 
 /// One difference.
@@ -78,7 +78,7 @@ pub enum DiscrepancyKind {
 
 /// A sentence about a topic, a partition or a group.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct ComparisonRemark {
+pub struct ComparisonNote {
     pub subject: String,
     pub why: String,
 }
@@ -104,19 +104,24 @@ impl ComparisonReport {
     }
 
     /// Counts a difference, and keeps it if fewer than `kept_max` are kept.
-    pub(super) fn differs(&mut self, kept_max: usize, difference: impl FnOnce() -> Discrepancy) {
+    pub(super) fn record_difference(&mut self, kept_max: usize, difference: impl FnOnce() -> Discrepancy) {
         self.difference_count += 1;
         if self.differences.len() < kept_max {
             self.differences.push(difference());
         }
     }
 
-    pub(super) fn could_not_read(&mut self, subject: impl fmt::Display, side: ComparedSide, why: impl fmt::Display) {
-        self.unread.push(ComparisonRemark { subject: subject.to_string(), why: format!("on {side}: {why}") });
+    pub(super) fn record_read_failure(
+        &mut self,
+        subject: impl fmt::Display,
+        side: ComparedSide,
+        why: impl fmt::Display,
+    ) {
+        self.unread.push(ComparisonNote { subject: subject.to_string(), why: format!("on {side}: {why}") });
     }
 
     pub(super) fn leave_out(&mut self, subject: impl fmt::Display, why: impl fmt::Display) {
-        self.not_compared.push(ComparisonRemark { subject: subject.to_string(), why: why.to_string() });
+        self.not_compared.push(ComparisonNote { subject: subject.to_string(), why: why.to_string() });
     }
 
     pub(super) fn add(&mut self, part: ComparisonReport) {
@@ -205,7 +210,7 @@ impl fmt::Display for Discrepancy {
     }
 }
 
-impl fmt::Display for ComparisonRemark {
+impl fmt::Display for ComparisonNote {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.subject, self.why)
     }

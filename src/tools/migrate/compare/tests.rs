@@ -9,21 +9,21 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::groups::compare_commits;
-use super::partition::PartitionWalk;
+use super::partition::PartitionComparison;
 use super::report::ComparedSide;
-use super::{ComparisonPlan, ComparisonReport, MoveMoment, MoveMoment::*};
-use crate::migrate::MovedTopics;
+use super::{ComparisonPlan, ComparisonReport, MigrationStage, MigrationStage::*};
+use crate::migrate::MigrationTopicFilter;
 use ottla_client::{PartitionName, StoredCommit};
 use ottla_records::{BatchBuilder, BatchHeader, Codec, EndMarker, Header, Timestamps, stamp};
 
-fn plan(moment: MoveMoment) -> ComparisonPlan {
+fn plan(moment: MigrationStage) -> ComparisonPlan {
     ComparisonPlan {
-        topics: MovedTopics::default(),
+        topics: MigrationTopicFilter::default(),
         groups: None,
         scope: Default::default(),
         has_acls: false,
         moment,
-        named_max: 3,
+        listed_max: 3,
     }
 }
 
@@ -50,9 +50,9 @@ fn next_offset(batch: &Bytes) -> i64 {
 }
 
 /// Each fetch brings one batch.
-fn walk(logs: [Vec<Bytes>; 2], starts: [i64; 2], is_compacted: bool, moment: MoveMoment) -> ComparisonReport {
+fn walk(logs: [Vec<Bytes>; 2], starts: [i64; 2], is_compacted: bool, moment: MigrationStage) -> ComparisonReport {
     let extents: [Range<i64>; 2] = [0, 1].map(|side| starts[side]..logs[side].last().map_or(starts[side], next_offset));
-    let mut walk = PartitionWalk::new(PartitionName::new("t", 0), extents, is_compacted, &plan(moment));
+    let mut walk = PartitionComparison::new(PartitionName::new("t", 0), extents, is_compacted, &plan(moment));
     while walk.offsets_left() > 0 {
         for side in ComparedSide::BOTH {
             if let Some(from) = walk.wanted(side) {
@@ -70,7 +70,7 @@ fn named(report: &ComparisonReport) -> String {
     names.collect::<Vec<_>>().join(", ")
 }
 
-fn check(source: &str, target: &str, is_compacted: bool, moment: MoveMoment) -> String {
+fn check(source: &str, target: &str, is_compacted: bool, moment: MigrationStage) -> String {
     named(&walk([log(source), log(target)], [0, 0], is_compacted, moment))
 }
 

@@ -24,7 +24,7 @@ pub(super) async fn compare_users(clients: [&KafkaClient; 2], plan: &ComparisonP
             Err(why) if why.code() == ErrorCode::ClusterAuthorizationFailed => {
                 report.leave_out("SCRAM users", format_args!("this requires the ClusterAction permission on {side}"));
             }
-            Err(why) => report.could_not_read("SCRAM users", side, String::from(why)),
+            Err(why) => report.record_read_failure("SCRAM users", side, String::from(why)),
         }
         return report;
     }
@@ -36,7 +36,7 @@ pub(super) async fn compare_users(clients: [&KafkaClient; 2], plan: &ComparisonP
         }
         let how =
             if of_target.is_subset(&of_source) { "is missing on the target" } else { "exists only on the target" };
-        report.differs(plan.named_max, || Discrepancy {
+        report.record_difference(plan.listed_max, || Discrepancy {
             kind: DiscrepancyKind::User,
             group: None,
             topic: user.clone(),

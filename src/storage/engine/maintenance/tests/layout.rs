@@ -132,7 +132,7 @@ async fn batches_are_written_once_if_consumers_read_them_at_the_tail() {
         for base in (0..100).step_by(2) {
             rig.append(logs.clone(), base..base + 2, 1000).await;
             let bytes = 2 * batch(0, 1000).len() as u64;
-            consumed.clone().for_each(|log| EngineLayout(&rig.engine).note_tail_read(log, bytes));
+            consumed.clone().for_each(|log| EngineLayout(&rig.engine).record_tail_read(log, bytes));
             rig.wait(1).await;
         }
         rig.wait(100).await;
