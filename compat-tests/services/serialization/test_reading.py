@@ -112,6 +112,11 @@ def test_a_wrong_choice_is_an_error(shop: Shop, flags: list[str], said: str) -> 
     assert said in shop.ottla("consume", "chosen", "--until", "end", *flags, code=1).err
 
 
+@pytest.mark.parametrize("flag", ["--proto", "--subject", "--key-proto"])
+def test_raw_output_takes_no_schema(shop: Shop, flag: str) -> None:
+    assert "'--raw' cannot be used with" in shop.ottla("get", "chosen", "key", "--raw", flag, "x", code=2).err
+
+
 def test_a_terminal_is_told_of_decode(shop: Shop) -> None:
     shop.register("hinted-value", '"string"')
     shop.ottla("produce", "hinted", "--encode", given="a\nb\n")
