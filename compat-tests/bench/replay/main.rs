@@ -468,7 +468,8 @@ fn produce_line(
                 let index = frames % line.frames.len();
                 peer.send(&mut line.frames[index], correlation)?;
                 sent.push_back((correlation, at));
-                correlation = correlation + 1; frames = frames + 1;
+                correlation += 1;
+                frames += 1;
                 continue;
             }
         }
