@@ -87,7 +87,7 @@ impl<'a> ConsumerPoll<'a> {
         ConsumerPoll { core, taken_bytes: None }
     }
 
-    /// Waits until there is something to [`take`](ConsumerReading::take), holding no memory beyond the shared budget in
+    /// Waits until there is something to [`take`](ConsumerPoll::take), holding no memory beyond the shared budget in
     /// the meantime. Returns false if the read should end, at the deadline or because of a rebalance. Fails only if the
     /// read has no records yet.
     pub async fn wait(&mut self, deadline: Instant) -> Result<bool, ClientError> {

@@ -1,5 +1,5 @@
-//! The building blocks of pages. A page handler takes a [`Visit`], queries the cluster as the caller, and returns a
-//! [`PageAnswer`].
+//! The building blocks of pages. A page handler takes a [`PageContext`], queries the cluster as the caller, and
+//! returns a [`PageResponse`].
 
 pub(crate) mod charts;
 pub(crate) mod forms;

@@ -1,4 +1,4 @@
-//! The rustls verifiers for peer certificates, implemented with [`Trust`].
+//! The rustls verifiers for peer certificates, implemented with [`TrustedCertificates`].
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
