@@ -39,25 +39,25 @@ def main() -> None:
     build = Build(Path.cwd(), sys.stdin)
     with tempfile.TemporaryDirectory() as folder:
         work = Path(folder)
-        surface = read_surface(build, work, lint_flags)
+        promised = [] if options.print else read_lists(options.lists)
+        surface = read_surface(build, work, lint_flags, promised)
         if options.print:
             if surface is None:
                 sys.exit("--print needs the Rust release that Cargo.toml names")
             print(*record(surface.entries(), build, work), sep="\n")
             return
-        promised = read_lists(options.lists)
         problems = broken(promised, build, work) + (differences(promised, surface) if surface else [])
     if problems:
         sys.exit("\n".join([*problems, ADVICE]))
     print(f"{len(promised)} entries of the Rust API hold; additions: {'none' if surface else 'NOT CHECKED'}")
 
 
-def read_surface(build: Build, work: Path, lint_flags: list[str]) -> Surface | None:
+def read_surface(build: Build, work: Path, lint_flags: list[str], promised: list[Entry]) -> Surface | None:
     """`None` if another Rust release than CI's writes a format that this checker cannot read."""
     documents = build.document(work, lint_flags)
     found = documents["ottla"]["format_version"]
     if found == FORMAT_VERSION:
-        return Surface(Crates(documents))
+        return Surface(Crates(documents), {it.inputs for it in promised if it.kind == "name"})
     message = f"rustdoc writes JSON format {found}, but rust_items.py reads format {FORMAT_VERSION}"
     release = tomllib.loads(Path("Cargo.toml").read_text())["workspace"]["package"]["rust-version"]
     if subprocess.check_output(["rustc", "--version"], text=True).startswith(f"rustc {release}."):

@@ -21,12 +21,14 @@ NO_GENERICS: Json = {"params": [], "where_predicates": []}
 class Surface:
     """Types are written by their bare names, which `name` and `indirect` entries import."""
 
-    def __init__(self, crates: Crates) -> None:
+    def __init__(self, crates: Crates, listed_paths: set[str]) -> None:
+        """A type with several paths is named after the one in `listed_paths`, or else after its declaration."""
         self.crates = crates
         self.exports = [(f"ottla::{path}", item) for path, item in crates.exports("ottla")]
         self.paths: dict[Item, str] = {}
         types = [(path, item) for path, item in self.exports if isinstance(item, Item) and item.kind in TYPES]
-        for path, item in sorted(types, key=lambda it: not it[0].endswith(f"::{it[1].name}")):
+        types.sort(key=lambda it: (it[0] not in listed_paths, not it[0].endswith(f"::{it[1].name}")))
+        for path, item in types:
             self.paths.setdefault(item, path)
         self.reached = set(self.paths)
 
