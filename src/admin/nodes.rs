@@ -56,7 +56,7 @@ pub struct NodeReport {
     /// Oldest first.
     pub history: Vec<HistoryPoint>,
     pub cluster: ClusterSummary,
-    /// `None` while the node knows of no leader that a majority of voters responds to.
+    /// `None` while the node knows of no leader in contact with a majority of voters.
     pub quorum: Option<QuorumDiagnostics>,
     /// The voters of the last quorum that the node knew of.
     pub voters: Vec<i32>,

@@ -639,7 +639,7 @@ mod tests {
         let replaced = EndMarker { coordinator_epoch: 0, ..COMMIT };
         assert_eq!(check(&producers, 4, 2, replaced), Err(ErrorCode::TransactionCoordinatorFenced));
         let next = transactional(batch(4, 0, 1));
-        assert_eq!(producers.check(&next, AppendOrigin::Client), Ok(SequenceCheck::New), "sequences start anew");
+        assert_eq!(producers.check(&next, AppendOrigin::Client), Ok(SequenceCheck::New), "sequences restart");
 
         producers.note(&transactional(batch(i16::MAX, 0, 1)), 12, None, 0);
         assert_eq!(check(&producers, i16::MAX, 2, ABORT), Ok(true), "there is no higher epoch");

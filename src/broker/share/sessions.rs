@@ -163,7 +163,7 @@ mod tests {
             fetch(&mut sessions, "c", session_request(0, 3, &[0], &[])),
             Err(ErrorCode::ShareSessionLimitReached)
         );
-        assert_eq!(fetch(&mut sessions, "a", session_request(0, 3, &[1], &[])), Ok(vec![1]), "it connects anew");
+        assert_eq!(fetch(&mut sessions, "a", session_request(0, 3, &[1], &[])), Ok(vec![1]), "it reconnects");
         assert_eq!(sessions.end_connection(1), []);
         assert!(
             sessions.has_group(&"g".into()) && !sessions.has_group(&"f".into()) && !sessions.has_group(&"h".into())

@@ -77,7 +77,7 @@ pub struct Health {
 struct HealthCheckResult {
     /// False until the first request to the quorum has finished.
     is_checked: bool,
-    /// `None` if there is no leader that a majority of voters responds to.
+    /// `None` if no leader is in contact with a majority of voters.
     view: Option<QuorumView>,
     findings: Vec<HealthFinding>,
     /// The number of committed records that the replicas outside the ISR are missing.
@@ -216,7 +216,7 @@ impl Health {
         self.evaluate_stop(last.view.as_ref().ok_or_else(|| vec![NO_CONTROLLER.to_owned()])?)
     }
 
-    /// The quorum's state at the latest check; `None` if there is no leader that a majority of voters responds to.
+    /// The quorum's state at the latest check; `None` if no leader is in contact with a majority of voters.
     pub(crate) fn quorum_diagnostics(&self) -> Option<QuorumDiagnostics> {
         self.last.lock().view.as_ref().map(QuorumView::diagnostics)
     }

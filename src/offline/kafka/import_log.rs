@@ -165,12 +165,12 @@ impl ImportedLog {
         let mut position = 0;
         let mut deleted_bytes = 0;
         let mut end = log.log_end();
-        let mut mended = None;
+        let mut corrected = None;
         for batch in ottla_records::batches(batches.clone()) {
             let (header, _) = batch?;
             if header.leader_epoch < self.epoch {
-                let mended = mended.get_or_insert_with(|| batches.to_vec());
-                put(mended, position + layout::LEADER_EPOCH, &self.epoch.to_be_bytes());
+                let corrected = corrected.get_or_insert_with(|| batches.to_vec());
+                put(corrected, position + layout::LEADER_EPOCH, &self.epoch.to_be_bytes());
             }
             position += header.size_bytes();
             if header.next_offset() <= log.log_start() {
@@ -184,6 +184,6 @@ impl ImportedLog {
             self.has_gaps |= header.base_offset > end;
             end = end.max(header.next_offset());
         }
-        Ok(mended.map_or(batches, Bytes::from).slice(deleted_bytes..))
+        Ok(corrected.map_or(batches, Bytes::from).slice(deleted_bytes..))
     }
 }

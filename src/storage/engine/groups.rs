@@ -345,17 +345,17 @@ impl StoredFile {
         let bytes = self.read(at, (self.length - at) as usize)?;
         let Some((header, body)) = bytes.split_at_checked(HEADER_BYTES) else { return Ok(false) };
         let used = HEADER_BYTES + used_bytes(body);
-        let mut mended = header.to_vec();
+        let mut corrected = header.to_vec();
         for (place, original) in header.iter().enumerate() {
             for byte in 0..=u8::MAX {
-                mended[place] = byte;
+                corrected[place] = byte;
                 let end =
-                    ValueGroup::from_header(&mended, at).map_or(0, |group| (group.checksummed_end() - at) as usize);
-                if (used..=bytes.len()).contains(&end) && is_whole(&mended, &bytes[HEADER_BYTES..end], salt) {
+                    ValueGroup::from_header(&corrected, at).map_or(0, |group| (group.checksummed_end() - at) as usize);
+                if (used..=bytes.len()).contains(&end) && is_whole(&corrected, &bytes[HEADER_BYTES..end], salt) {
                     return Ok(true);
                 }
             }
-            mended[place] = *original;
+            corrected[place] = *original;
         }
         Ok(false)
     }
