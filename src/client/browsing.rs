@@ -3,17 +3,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use kafka_protocol::messages::fetch_request::FetchTopic;
-use kafka_protocol::messages::{DescribeConfigsRequest, FetchRequest};
 
 use crate::client::KafkaClient;
 use crate::error::{ClientError, Refusal};
 use crate::fetcher::{
-    CONSUMER, FETCH_BYTES, FETCH_VERSIONS, FetchedBatches, IsolationLevel, THROTTLED_TIME_MAX, fetched, stored_batches,
+    FETCH_BYTES, FETCH_VERSIONS, FetchedBatches, IsolationLevel, THROTTLED_TIME_MAX, fetch_request, fetched,
     throttle_time, throttle_timeout_error,
 };
-use crate::leaders::{PartitionName, by_topic};
+use crate::leaders::PartitionName;
 use crate::routes::Destination;
 use crate::text::text;
 use ottla_base::ids::{Offset, PartitionIndex};
@@ -46,22 +45,7 @@ impl KafkaClient {
         visible: IsolationLevel,
         response_bytes: i32,
     ) -> BTreeMap<PartitionName, Result<Option<FetchedBatches>, ClientError>> {
-        let request = |names: &[PartitionName]| {
-            let partition = |name: &PartitionName| {
-                let (offset, bytes) = wanted[name];
-                stored_batches(name.partition).with_fetch_offset(offset).with_partition_max_bytes(bytes)
-            };
-            let topics = by_topic(names).map(|(topic, names)| {
-                let requested = FetchTopic::default().with_topic(text(topic).into());
-                requested.with_partitions(names.iter().map(partition).collect())
-            });
-            FetchRequest::default()
-                .with_replica_id(CONSUMER)
-                .with_max_bytes(response_bytes)
-                .with_isolation_level(visible as i8)
-                .with_session_epoch(-1)
-                .with_topics(topics.collect())
-        };
+        let request = |names: &[PartitionName]| fetch_request(names, |name| wanted[name], visible, response_bytes);
         let read = |response| match throttle_time(&response) {
             Some(time) => wanted.keys().map(|name| (name.clone(), Ok(Err(time)))).collect(),
             None => fetched(response).into_iter().map(|(name, found)| (name, found.map(Ok))).collect(),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::{Range, RangeInclusive};
+use std::slice;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -123,21 +124,8 @@ impl KafkaClient {
         let mut names: Vec<_> = offsets.keys().cloned().collect();
         // The leader fills the response in this order, so each partition must sometimes come first.
         names.rotate_left(self.env().random_below(offsets.len() as u64) as usize);
-        let partition = |name: &PartitionName| {
-            let requested = stored_batches(name.partition);
-            requested.with_fetch_offset(offsets[name]).with_partition_max_bytes(FETCH_BYTES)
-        };
-        let topics = by_topic(&names).map(|(topic, names)| {
-            FetchTopic::default().with_topic(text(topic).into()).with_partitions(names.iter().map(partition).collect())
-        });
-        let request = FetchRequest::default()
-            .with_replica_id(CONSUMER)
-            .with_max_wait_ms(SHARED_FETCH_WAIT_MS)
-            .with_min_bytes(1)
-            .with_max_bytes(response_bytes)
-            .with_isolation_level(visible as i8)
-            .with_session_epoch(-1)
-            .with_topics(topics.collect());
+        let request = fetch_request(&names, |name| (offsets[name], FETCH_BYTES), visible, response_bytes);
+        let request = request.with_max_wait_ms(SHARED_FETCH_WAIT_MS).with_min_bytes(1);
         self.query_leader(leader, request, names, FETCH_VERSIONS, fetched).await
     }
 
@@ -214,16 +202,8 @@ pub async fn fetch_within(
 ) -> Result<Option<FetchedBatches>, ClientError> {
     let topic = name.topic.as_str();
     let partition = name.partition;
-    let requested = stored_batches(partition).with_fetch_offset(from).with_partition_max_bytes(size.bytes);
-    let requested = FetchTopic::default().with_topic(text(topic).into()).with_partitions(vec![requested]);
-    let request = FetchRequest::default()
-        .with_replica_id(CONSUMER)
-        .with_max_wait_ms(i32::try_from(size.wait.as_millis()).unwrap_or(i32::MAX))
-        .with_min_bytes(1)
-        .with_max_bytes(size.bytes)
-        .with_isolation_level(visible as i8)
-        .with_session_epoch(-1)
-        .with_topics(vec![requested]);
+    let request = fetch_request(slice::from_ref(name), |_| (from, size.bytes), visible, size.bytes);
+    let request = request.with_max_wait_ms(i32::try_from(size.wait.as_millis()).unwrap_or(i32::MAX)).with_min_bytes(1);
     let read = |response: FetchResponse| {
         let subject = format_args!("{topic}-{partition}");
         Refusal::check(response.error_code, subject)?;
@@ -244,9 +224,28 @@ pub async fn fetch_within(
     }
 }
 
-/// Part of a request for the batches of a partition as they are stored, including those without records.
-pub(crate) fn stored_batches(partition: PartitionIndex) -> FetchPartition {
-    FetchPartition::default().with_partition(partition).with_log_start_offset(STORED_BATCHES)
+/// Builds a Fetch request that does not wait for records. It requests the batches as they are stored, including those
+/// without records. `offset_and_limit` returns a partition's fetch offset and its limit in bytes.
+pub(crate) fn fetch_request(
+    names: &[PartitionName],
+    offset_and_limit: impl Fn(&PartitionName) -> (Offset, i32),
+    visible: IsolationLevel,
+    response_bytes: i32,
+) -> FetchRequest {
+    let partition = |name: &PartitionName| {
+        let (offset, bytes) = offset_and_limit(name);
+        let requested = FetchPartition::default().with_partition(name.partition).with_log_start_offset(STORED_BATCHES);
+        requested.with_fetch_offset(offset).with_partition_max_bytes(bytes)
+    };
+    let topics = by_topic(names).map(|(topic, names)| {
+        FetchTopic::default().with_topic(text(topic).into()).with_partitions(names.iter().map(partition).collect())
+    });
+    FetchRequest::default()
+        .with_replica_id(CONSUMER)
+        .with_max_bytes(response_bytes)
+        .with_isolation_level(visible as i8)
+        .with_session_epoch(-1)
+        .with_topics(topics.collect())
 }
 
 /// How long to wait after a response that is empty because of a quota. This is not an error, and does not count against
@@ -271,4 +270,18 @@ pub(crate) fn fetched(response: FetchResponse) -> ByPartition<Option<FetchedBatc
         }
     }
     found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fetch_request_keeps_the_partition_order_and_does_not_wait() {
+        let names = [PartitionName::new("b", 1), PartitionName::new("a", 0), PartitionName::new("b", 0)];
+        let request = fetch_request(&names, |name| (i64::from(name.partition) + 7, 10), IsolationLevel::Committed, 30);
+        let partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
+        assert_eq!(Vec::from_iter(partitions.map(|it| it.fetch_offset)), [8, 7, 7]);
+        assert_eq!([request.max_wait_ms, request.min_bytes, request.max_bytes], [0, 0, 30]);
+    }
 }

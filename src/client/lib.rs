@@ -6,7 +6,7 @@
 //!  transactions                          writes to a partition and commits an offset, atomically
 //!  topic_reader                          reads many partitions at full speed, without a group
 //!  producer  fetcher  offsets  admin     the client operations
-//!  leaders   placement                   groups partitions into one request per leader; maps keys to partitions
+//!  leaders   placement                   groups partitions into one request per leader; maps records to partitions
 //!  client                                sends a request to a destination, with one retry policy (retry)
 //!  routes    metadata  rotation          finds the broker, from Metadata responses or a broker's own metadata image
 //!  versions                              negotiates API versions
@@ -64,13 +64,13 @@ pub use error::{BrokerAddress, ClientError, Refusal};
 pub use fetcher::{EARLIEST, FetchSize, FetchedBatches, IsolationLevel, LATEST, fetch_within};
 pub use leaders::PartitionName;
 pub use login::connector;
-pub use metadata::check_auto_created;
 pub use network::NetworkTransport;
 pub use offsets::CommittedOffset;
 pub use ottla_peer::{Address, Connector, PeerRequestError};
-pub use placement::partition_of;
+pub use placement::{StickyPartition, leader_availability, partition_of};
 pub use producer::{
-    AcknowledgedBatch, IdempotentProducer, ProducerSequencer, is_record_error, produce_request, produced_offset,
+    AcknowledgedBatch, IdempotentProducer, OutgoingRecord, ProducerSequencer, auto_create_topic, is_record_error,
+    produce_request, produced_offset,
 };
 pub use recent_errors::{take_denial, take_retriable_error};
 pub use retry::{Backoff, RetryPolicy, is_retriable};

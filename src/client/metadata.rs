@@ -20,7 +20,7 @@ use crate::text::text;
 use crate::versions::VersionNegotiator;
 use ottla_base::env::BoxFuture;
 use ottla_base::error::ErrorCode;
-use ottla_base::ids::{BrokerId, PartitionIndex, check_topic_name};
+use ottla_base::ids::{BrokerId, PartitionIndex};
 use ottla_peer::Address;
 
 /// Starts at the first version that can disable automatic topic creation.
@@ -226,15 +226,6 @@ pub(crate) fn metadata_request(topics: Option<&[&str]>) -> MetadataRequest {
     let named = |name: &&str| MetadataRequestTopic::default().with_name(Some(text(name).into()));
     let topics = topics.map(|topics| topics.iter().map(named).collect());
     MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(false)
-}
-
-/// As [`Refusal::check`], for a topic in the response to a Metadata request that allows automatic creation. Such a
-/// response has no message, so this explains the error with which Ottla reports a policy violation.
-pub fn check_auto_created(code: i16, topic: &str) -> Result<(), Refusal> {
-    const VIOLATION: &str = "a topic policy does not allow creating this topic with the default settings; create it \
-                             explicitly, or run `ottla refusals` to see which rule was violated";
-    let is_violation = code == ErrorCode::InvalidTopicException.code() && check_topic_name(topic).is_ok();
-    Refusal::check_with(code, topic, is_violation.then(|| text(VIOLATION)).as_ref())
 }
 
 pub(crate) fn advertised(id: i32, host: &str, port: i32) -> BrokerAddress {

@@ -8,17 +8,19 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest, ProduceResponse};
 
 use crate::client::KafkaClient;
 use crate::error::{ClientError, Refusal};
 use crate::leaders::{ByPartition, LeaderOutcome, PartitionName};
+use crate::metadata::{METADATA_VERSIONS, metadata_request};
 use crate::routes::Destination;
 use crate::text::text;
 use ottla_base::error::ErrorCode;
-use ottla_base::ids::{Offset, PartitionIndex, ProducerIdentity, WallMillis};
-use ottla_records::{BatchHeader, checksum, layout};
+use ottla_base::ids::{Offset, PartitionIndex, ProducerIdentity, WallMillis, check_topic_name};
+use ottla_records::{BatchHeader, Header, checksum, layout};
 
 /// From the first version with record batches to the last that identifies topics by name.
 const VERSIONS: RangeInclusive<i16> = 3..=12;
@@ -37,6 +39,19 @@ pub struct IdempotentProducer {
 pub struct ProducerSequencer {
     /// `None` before the first batch.
     session: Option<ProducerSession>,
+}
+
+/// A record for a producer.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub struct OutgoingRecord {
+    /// With `None`, the partition is chosen by key, or arbitrarily if there is no key.
+    pub partition: Option<PartitionIndex>,
+    /// `None` means the current time.
+    pub timestamp_ms: Option<WallMillis>,
+    pub key: Option<Bytes>,
+    /// `None` is a tombstone.
+    pub value: Option<Bytes>,
+    pub headers: Vec<Header>,
 }
 
 /// Where a batch is stored.
@@ -63,6 +78,15 @@ impl KafkaClient {
         let request = produce_request(topic, partition, batches, self.broker_timeout());
         let read = |response| produced_offset(&response, topic, partition);
         self.call(Destination::Leader(topic, partition), VERSIONS, &request, read).await
+    }
+}
+
+impl OutgoingRecord {
+    /// An upper bound on the record's size in a batch.
+    pub fn encoded_bytes_max(&self) -> usize {
+        let of = |field: &Option<Bytes>| 5 + field.as_ref().map_or(0, Bytes::len);
+        let headers: usize = self.headers.iter().map(|header| 5 + header.key.len() + of(&header.value)).sum();
+        26 + of(&self.key) + of(&self.value) + headers
     }
 }
 
@@ -175,6 +199,33 @@ impl ProducerSession {
         let epoch = self.identity.epoch.checked_add(1)?;
         Some(ProducerSession::new(ProducerIdentity { epoch, ..self.identity }))
     }
+}
+
+/// Fetches a topic's metadata, which auto-creates the topic if the broker allows that. The result has at least one
+/// partition. With `include_operations`, it also has the operations that the client is authorized to perform.
+pub async fn auto_create_topic(
+    client: &KafkaClient,
+    topic: &str,
+    include_operations: bool,
+) -> Result<MetadataResponseTopic, ClientError> {
+    let request = metadata_request(Some(&[topic])).with_allow_auto_topic_creation(true);
+    let request = request.with_include_topic_authorized_operations(include_operations);
+    let versions = if include_operations { 8..=*METADATA_VERSIONS.end() } else { METADATA_VERSIONS };
+    let found = client.call(Destination::Any, versions, &request, |response| {
+        let found = response.topics.into_iter().next().ok_or_else(|| Refusal::missing(topic))?;
+        check_auto_created(found.error_code, topic)?;
+        if found.partitions.is_empty() { Err(Refusal::missing(topic)) } else { Ok(found) }
+    });
+    found.await
+}
+
+/// As [`Refusal::check`], for a topic in the response to a Metadata request that allows automatic creation. Such a
+/// response has no message, so this explains the error with which Ottla reports a policy violation.
+fn check_auto_created(code: i16, topic: &str) -> Result<(), Refusal> {
+    const VIOLATION: &str = "a topic policy does not allow creating this topic with the default settings; create it \
+                             explicitly, or run `ottla refusals` to see which rule was violated";
+    let is_violation = code == ErrorCode::InvalidTopicException.code() && check_topic_name(topic).is_ok();
+    Refusal::check_with(code, topic, is_violation.then(|| text(VIOLATION)).as_ref())
 }
 
 /// True if a batch with this error was not stored, and the leader still expects its sequence number.

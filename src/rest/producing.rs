@@ -11,43 +11,27 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kafka_protocol::messages::MetadataRequest;
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 
 use crate::errors::{kafka_error, partition_not_found, topic_not_found};
 use crate::producer_pool::ProducerPool;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
 use ottla_client::{
-    AcknowledgedBatch, ClientError, Destination, KafkaClient, Refusal, RetryPolicy, check_auto_created,
-    is_record_error, partition_of, text,
+    AcknowledgedBatch, ClientError, KafkaClient, OutgoingRecord, RetryPolicy, StickyPartition, auto_create_topic,
+    is_record_error, leader_availability, partition_of,
 };
-use ottla_records::{BatchBuilder, Header};
+use ottla_records::BatchBuilder;
 use ottla_web::{Caller, WebError};
 
 /// Below the default of `max.message.bytes`.
 const BATCH_BYTES_MAX: usize = 1_000_000;
 /// No more batches are added to a round once it reaches this size.
 const ROUND_BYTES_MAX: usize = 8 << 20;
-/// Records without a key stick to one partition for this many bytes.
-const STICKY_BYTES: usize = 256 << 10;
 const RETRIES: RetryPolicy =
     RetryPolicy { backoff_min: Duration::from_millis(20), timeout: Duration::from_secs(30), ..RetryPolicy::DEFAULT };
 /// Metadata responses do not show whether an unknown topic is being created, so the proxy retries with this policy.
 const CREATION: RetryPolicy =
     RetryPolicy { backoff_max: Duration::from_millis(200), timeout: Duration::from_secs(5), ..RETRIES };
-
-/// A record that is to be produced.
-#[derive(Clone, Default, Debug)]
-pub(crate) struct ProxyRecord {
-    /// With `None`, the partition is chosen by the key, or arbitrarily if there is no key.
-    pub partition: Option<PartitionIndex>,
-    pub key: Option<Bytes>,
-    pub value: Option<Bytes>,
-    pub headers: Vec<Header>,
-    /// With `None`, the current time is used.
-    pub timestamp_ms: Option<WallMillis>,
-}
 
 /// Where a record is stored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -69,7 +53,7 @@ pub(crate) struct ProxyProducers {
 
 /// The delivery state of the records of one call.
 struct RecordDelivery {
-    records: Vec<ProxyRecord>,
+    records: Vec<OutgoingRecord>,
     now_ms: WallMillis,
     backlogs: BTreeMap<PartitionIndex, PartitionBacklog>,
     /// The outcome of each record, by its index.
@@ -92,7 +76,7 @@ impl ProxyProducers {
         &self,
         caller: &Caller,
         topic: &str,
-        records: Vec<ProxyRecord>,
+        records: Vec<OutgoingRecord>,
     ) -> Result<Vec<Result<StoredRecord, WebError>>, WebError> {
         let mut producer = self.pool.acquire(caller);
         let client = producer.client().with_retries(RETRIES);
@@ -117,17 +101,8 @@ impl ProxyProducers {
     }
 }
 
-impl ProxyRecord {
-    /// An upper bound on the record's size in a batch.
-    fn bytes_max(&self) -> usize {
-        let of = |field: &Option<Bytes>| 5 + field.as_ref().map_or(0, Bytes::len);
-        let headers: usize = self.headers.iter().map(|header| 5 + header.key.len() + of(&header.value)).sum();
-        26 + of(&self.key) + of(&self.value) + headers
-    }
-}
-
 impl RecordDelivery {
-    fn new(records: Vec<ProxyRecord>, now_ms: WallMillis) -> RecordDelivery {
+    fn new(records: Vec<OutgoingRecord>, now_ms: WallMillis) -> RecordDelivery {
         let outcomes = records.iter().map(|_| None).collect();
         RecordDelivery { records, now_ms, backlogs: BTreeMap::new(), outcomes }
     }
@@ -137,20 +112,13 @@ impl RecordDelivery {
         let count = has_leader.len() as PartitionIndex;
         let is_any_led = has_leader.contains(&true);
         let open: Vec<_> = (0..count).filter(|partition| has_leader[*partition as usize] || !is_any_led).collect();
-        let mut sticky = 0;
-        let mut sticky_bytes = STICKY_BYTES;
+        let mut next_open = || open[(next_turn() % open.len() as u64) as usize];
+        let mut sticky = StickyPartition::default();
         for (place, record) in self.records.iter().enumerate() {
             let partition = match (record.partition, &record.key) {
                 (Some(partition), _) => partition,
                 (None, Some(key)) => partition_of(key, count),
-                (None, None) => {
-                    if sticky_bytes >= STICKY_BYTES {
-                        sticky = open[(next_turn() % open.len() as u64) as usize];
-                        sticky_bytes = 0;
-                    }
-                    sticky_bytes += record.bytes_max();
-                    sticky
-                }
+                (None, None) => sticky.place(record.encoded_bytes_max(), |_| next_open()),
             };
             match (0..count).contains(&partition) {
                 true => self.backlogs.entry(partition).or_insert_with(PartitionBacklog::new).places.push_back(place),
@@ -164,10 +132,10 @@ impl RecordDelivery {
         let mut batches = BTreeMap::new();
         let mut round_bytes = 0;
         for (partition, backlog) in &mut self.backlogs {
-            let timestamp_ms = |record: &ProxyRecord| record.timestamp_ms.unwrap_or(self.now_ms);
+            let timestamp_ms = |record: &OutgoingRecord| record.timestamp_ms.unwrap_or(self.now_ms);
             let mut batch = BatchBuilder::new(timestamp_ms(&self.records[backlog.places[0]]));
             for record in backlog.places.iter().take(backlog.records_max).map(|place| &self.records[*place]) {
-                if !batch.is_empty() && batch.size_bytes() + record.bytes_max() > backlog.bytes_max {
+                if !batch.is_empty() && batch.size_bytes() + record.encoded_bytes_max() > backlog.bytes_max {
                     break;
                 }
                 batch.push(timestamp_ms(record), record.key.as_deref(), record.value.as_deref(), &record.headers);
@@ -224,22 +192,9 @@ impl PartitionBacklog {
 /// Returns whether each partition of a topic has a leader. The metadata request creates the topic if the broker allows
 /// it.
 async fn partitions_of(client: &KafkaClient, topic: &str) -> Result<Vec<bool>, WebError> {
-    let requested = MetadataRequestTopic::default().with_name(Some(text(topic).into()));
-    let request = MetadataRequest::default().with_topics(Some(vec![requested])).with_allow_auto_topic_creation(true);
-    let client = client.with_retries(CREATION);
-    let found = client.call(Destination::Any, 4..=12, &request, |response| {
-        let found = response.topics.first().ok_or_else(|| Refusal::missing(topic))?;
-        check_auto_created(found.error_code, topic)?;
-        let mut leaders = vec![false; found.partitions.len()];
-        for partition in found.partitions.iter().filter(|partition| partition.leader_id.0 >= 0) {
-            if let Some(has_leader) = leaders.get_mut(partition.partition_index as usize) {
-                *has_leader = true;
-            }
-        }
-        if leaders.is_empty() { Err(Refusal::missing(topic)) } else { Ok(leaders) }
-    });
-    found.await.map_err(|error| match error.code() {
-        ErrorCode::UnknownTopicOrPartition => topic_not_found(topic),
-        _ => kafka_error(error),
-    })
+    match auto_create_topic(&client.with_retries(CREATION), topic, false).await {
+        Ok(found) => Ok(leader_availability(&found)),
+        Err(error) if error.code() == ErrorCode::UnknownTopicOrPartition => Err(topic_not_found(topic)),
+        Err(error) => Err(kafka_error(error)),
+    }
 }

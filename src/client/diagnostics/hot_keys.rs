@@ -10,19 +10,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
-use kafka_protocol::messages::FetchRequest;
-use kafka_protocol::messages::fetch_request::FetchTopic;
 use serde::Serialize;
 
 use super::key_sample::{CountedKey, KeyCounts, SampledRange, sample_ranges};
 use super::loads::{PartitionSkew, SKEW_RECORDS_MIN, percent};
 use crate::client::{KafkaClient, client_blocking};
 use crate::error::{ClientError, Refusal};
-use crate::fetcher::{CONSUMER, EARLIEST, FETCH_VERSIONS, FetchedBatches, IsolationLevel, LATEST, stored_batches};
+use crate::fetcher::{EARLIEST, FETCH_VERSIONS, FetchedBatches, IsolationLevel, LATEST, fetch_request};
 use crate::leaders::PartitionName;
 use crate::retry::RetryPolicy;
 use crate::routes::Destination;
-use crate::text::text;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_base::phrases::{counted, format_duration, printable};
@@ -182,15 +179,10 @@ impl KafkaClient {
         topic: &str,
         stretch: SampledRange,
     ) -> (SampledRange, Result<Bytes, ClientError>) {
-        let requested = stored_batches(stretch.partition)
-            .with_fetch_offset(stretch.offsets.start)
-            .with_partition_max_bytes(SAMPLE_RANGE_BYTES);
-        let requested = FetchTopic::default().with_topic(text(topic).into()).with_partitions(vec![requested]);
-        let request = FetchRequest::default()
-            .with_replica_id(CONSUMER)
-            .with_max_bytes(SAMPLE_RANGE_BYTES)
-            .with_session_epoch(-1)
-            .with_topics(vec![requested]);
+        let names = [PartitionName::new(topic, stretch.partition)];
+        let from = stretch.offsets.start;
+        let request =
+            fetch_request(&names, |_| (from, SAMPLE_RANGE_BYTES), IsolationLevel::Everything, SAMPLE_RANGE_BYTES);
         let fetched = self.call(Destination::Leader(topic, stretch.partition), FETCH_VERSIONS, &request, |response| {
             Refusal::check(response.error_code, topic)?;
             let found = response.responses.into_iter().flat_map(|topic| topic.partitions).next();

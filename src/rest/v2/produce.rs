@@ -13,9 +13,10 @@ use serde::Serialize;
 use super::call::{self, V2Call, V2Response};
 use super::fields::BodyFields;
 use crate::format::EmbeddedFormat;
-use crate::producing::{ProxyRecord, StoredRecord};
+use crate::producing::StoredRecord;
 use crate::proxy::compute;
 use ottla_base::ids::check_topic_name;
+use ottla_client::OutgoingRecord;
 use ottla_registry::{FoundSchema, SchemaSelector};
 use ottla_schemas::SchemaType;
 use ottla_schemas::json::Json;
@@ -100,7 +101,7 @@ fn records_of(
     body: &Json,
     partition: Option<i32>,
     mut encode: impl FnMut(&BodyFields<'_>, &'static str) -> Result<Option<Bytes>, WebError>,
-) -> Result<Vec<ProxyRecord>, WebError> {
+) -> Result<Vec<OutgoingRecord>, WebError> {
     let fields = BodyFields::of(body, BODY_FIELDS)?;
     match fields.list("records")?.map_or(0, <[Json]>::len) {
         0 => return Err(fields.wrong("records", "not be empty")),
@@ -110,7 +111,7 @@ fn records_of(
     let records = fields.objects("records", &["key", "value", "partition"])?.unwrap_or_default();
     let records = records.iter().map(|record| {
         let partition = record.number("partition")?.or(partition);
-        Ok(ProxyRecord {
+        Ok(OutgoingRecord {
             partition,
             key: encode(record, "key")?,
             value: encode(record, "value")?,
@@ -144,7 +145,7 @@ async fn encode_by_schemas(
     schema_type: SchemaType,
     body: Json,
     partition: Option<i32>,
-) -> Result<(Vec<ProxyRecord>, SchemaPair), WebError> {
+) -> Result<(Vec<OutgoingRecord>, SchemaPair), WebError> {
     let fields = BodyFields::of(&body, BODY_FIELDS)?;
     let key = schema_of(call, schema_type, &fields, "key").await?;
     let schemas = Arc::new([key, schema_of(call, schema_type, &fields, "value").await?]);

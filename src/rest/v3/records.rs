@@ -14,10 +14,11 @@ use super::call::bad_request;
 use super::record_input::{
     PartEncoding, PartType, RecordInput, RecordPart, SchemaChoice, SchemaSource, SubjectChoice, base64,
 };
-use crate::producing::{ProxyRecord, StoredRecord};
+use crate::producing::StoredRecord;
 use crate::proxy::{RestProxy, compute};
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_base::timestamps::timestamp_text;
+use ottla_client::OutgoingRecord;
 use ottla_registry::{FoundSchema, SchemaSelector, SchemaWorker};
 use ottla_schemas::json::Json;
 use ottla_web::{Caller, WebError};
@@ -64,7 +65,7 @@ struct SchemaReceipt {
 }
 
 type ChosenSchemas = BTreeMap<SchemaChoice, Result<FoundSchema, WebError>>;
-type EncodedRecord = (ProxyRecord, [Option<PartReceipt>; 2]);
+type EncodedRecord = (OutgoingRecord, [Option<PartReceipt>; 2]);
 
 impl ProduceTarget {
     /// Stores the records and returns the outcome of each. An input that is already an error keeps that error. `bytes`
@@ -183,7 +184,7 @@ fn encode_all(
         let RecordInput { partition, headers, timestamp_ms, parts: [key, value] } = input?;
         let (key, of_key) = encode(key)?;
         let (value, of_value) = encode(value)?;
-        Ok((ProxyRecord { partition, key, value, headers, timestamp_ms }, [of_key, of_value]))
+        Ok((OutgoingRecord { partition, key, value, headers, timestamp_ms }, [of_key, of_value]))
     };
     inputs.into_iter().map(record).collect()
 }

@@ -233,9 +233,7 @@ impl RecordView {
         if !matches!(self.parts[part as usize].state, DecodingState::Unread) {
             return Ok(());
         }
-        let header = record.schema_header(part);
-        let data = record.part(part).filter(|data| header.is_some() || matches!(data.first(), Some(0 | 1)));
-        let framed = data.and_then(|data| Framed::parse(data, header).ok());
+        let framed = record.part(part).and_then(|data| part.framed(data, record.headers));
         let is_new_guess =
             |framed: &Framed<'_>| !framed.is_unambiguous() && !self.known.contains_key(&(part, framed.schema));
         let is_plausible = |framed: &Framed<'_>| {

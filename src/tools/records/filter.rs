@@ -12,6 +12,7 @@ use super::json_text::{any_at, any_variant_matches, union_branch, unquoted};
 use super::operand::{ComparedValue, Operand, TypeMismatch, inside_quotes};
 use ottla_base::ids::WallMillis;
 use ottla_records::Header;
+use ottla_schemas::Framed;
 
 const POINTER_DEPTH_MAX: usize = 32;
 const COMPILED_BYTES_MAX: usize = 512 << 10;
@@ -75,6 +76,18 @@ impl KeyOrValue {
 
     pub fn label(self) -> &'static str {
         ["Key", "Value"][self as usize]
+    }
+
+    /// The value of the header that names the schema of this part.
+    pub(super) fn schema_header(self, headers: &[Header]) -> Option<&[u8]> {
+        headers.iter().rfind(|header| header.key == Framed::HEADERS[self as usize])?.value.as_deref()
+    }
+
+    /// This part's `data` with its schema ID, which is in a header or in a prefix; `None` if it has no schema ID.
+    pub fn framed<'a>(self, data: &'a [u8], headers: &'a [Header]) -> Option<Framed<'a>> {
+        let header = self.schema_header(headers);
+        // Checking the magic byte first avoids allocating an error for every record without a schema.
+        if header.is_some() || matches!(data.first(), Some(0 | 1)) { Framed::parse(data, header).ok() } else { None }
     }
 }
 

@@ -14,8 +14,8 @@ use super::record::StoredRecordRef;
 use super::schema_loader::LoadedSchema;
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_client::{IsolationLevel, KafkaClient, PartitionName};
+use ottla_schemas::SchemaType;
 use ottla_schemas::json::Json;
-use ottla_schemas::{Framed, SchemaType};
 
 const FIRST_WINDOW: Offset = 1000;
 
@@ -81,7 +81,7 @@ impl KeyLookup {
 
 impl KeyForms {
     fn matches(&self, record: &StoredRecordRef<'_>) -> bool {
-        let has_header = || record.schema_header(KeyOrValue::Key).is_some();
+        let has_header = || KeyOrValue::Key.schema_header(record.headers).is_some();
         record.key.is_some_and(|key| self.stored.contains(key) || self.with_header.contains(key) && has_header())
             || self.json.matches(record)
     }
@@ -119,7 +119,7 @@ impl JsonKeys {
 
     fn matches(&self, record: &StoredRecordRef<'_>) -> bool {
         let text = || {
-            let framed = Framed::parse(record.key?, record.schema_header(KeyOrValue::Key)).ok()?;
+            let framed = KeyOrValue::Key.framed(record.key?, record.headers)?;
             canonical(str::from_utf8(framed.open(SchemaType::Json).ok()?.1).ok()?)
         };
         !self.0.is_empty() && text().is_some_and(|text| self.0.contains(&text))

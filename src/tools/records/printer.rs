@@ -12,7 +12,7 @@ use super::json_text::readable;
 use super::layout::LineLayout;
 use super::record::StoredRecordRef;
 use ottla_base::ids::{Offset, PartitionIndex};
-use ottla_schemas::{Framed, JsonStyle, SchemaRef};
+use ottla_schemas::{JsonStyle, SchemaRef};
 
 /// The capacity of a pipe.
 const BUFFER_BYTES: usize = 64 << 10;
@@ -188,7 +188,7 @@ impl RecordPrinter {
 
 fn has_schema_id(record: &StoredRecordRef<'_>) -> bool {
     KeyOrValue::BOTH.into_iter().any(|part| {
-        let framed = record.part(part).and_then(|data| Framed::parse(data, record.schema_header(part)).ok());
+        let framed = record.part(part).and_then(|data| part.framed(data, record.headers));
         let is_likely = |schema| part == KeyOrValue::Value && matches!(schema, SchemaRef::Id(1..=LIKELY_SCHEMA_ID_MAX));
         framed.is_some_and(|framed| framed.is_unambiguous() || is_likely(framed.schema))
     })

@@ -9,20 +9,17 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
-use kafka_protocol::messages::{MetadataRequest, MetadataResponse};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::partitioner::Partitioner;
-use super::record::OutgoingRecord;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_base::phrases::{counted, grouped};
 use ottla_client::{
-    ClientError, ConfigResource, Destination, KafkaClient, ProducerSequencer, Refusal, RetryPolicy, check_auto_created,
-    is_record_error, is_retriable, text,
+    ClientError, ConfigResource, KafkaClient, OutgoingRecord, ProducerSequencer, RetryPolicy, StickyPartition,
+    auto_create_topic, is_record_error, is_retriable, leader_availability,
 };
 use ottla_records::batch::rebuild;
 use ottla_records::{BatchBuilder, BatchError, BatchHeader, BatchRecordSelection, Codec, visit_records};
@@ -31,8 +28,6 @@ use ottla_security::acl::Operation;
 /// A batch is smaller than this and than the topic's limit, unless it has only one record.
 const BATCH_BYTES_MAX: usize = 1 << 20;
 const ROUND_BYTES_MAX: usize = 8 << 20;
-/// Records without a key stick to one partition for this many bytes, so a small input keeps its order.
-const STICKY_BYTES: usize = 256 << 10;
 /// How long the topic's partition metadata is cached.
 const PARTITIONS_AGE_MAX: Duration = Duration::from_secs(60);
 /// A broker that is still creating a topic may return the same response as one that will never create it.
@@ -45,8 +40,7 @@ pub struct TopicProducer {
     codec: Codec,
     /// Whether each partition has a leader, and when that was last queried.
     partitions: (Vec<bool>, Instant),
-    /// The sticky partition for records without a key, and the bytes remaining before it changes.
-    sticky: (PartitionIndex, usize),
+    sticky: StickyPartition,
     is_round_robin: bool,
     partitioner: Partitioner,
     may_read: bool,
@@ -105,12 +99,13 @@ impl TopicProducer {
             format!("topic {topic} does not exist and was not auto-created; create it with `ottla topics create`")
         })?;
         let limit_bytes = batch_limit(client, topic, &found).await.unwrap_or(BATCH_BYTES_MAX).min(BATCH_BYTES_MAX);
-        let partitions = leaders_of(&found);
+        let partitions = leader_availability(&found);
+        let partition = client.env().random_below(partitions.len() as u64) as PartitionIndex;
         Ok(TopicProducer {
             client: client.clone(),
             topic: topic.to_owned(),
             codec,
-            sticky: (client.env().random_below(partitions.len() as u64) as PartitionIndex, 0),
+            sticky: StickyPartition { partition, bytes_left: 0 },
             partitions: (partitions, client.env().now()),
             is_round_robin: false,
             partitioner: Partitioner::default(),
@@ -136,7 +131,8 @@ impl TopicProducer {
 
     /// From now on, records go to the partitions in turn, whatever their keys, as with Kafka's `RoundRobinPartitioner`.
     pub fn use_round_robin(&mut self) {
-        (self.is_round_robin, self.sticky) = (true, (self.partitions() - 1, 0));
+        self.is_round_robin = true;
+        self.sticky = StickyPartition { partition: self.partitions() - 1, bytes_left: 0 };
     }
 
     pub fn set_partitioner(&mut self, partitioner: Partitioner) {
@@ -175,7 +171,7 @@ impl TopicProducer {
         if self.open.is_empty() {
             self.refresh_partitions().await;
         }
-        let bytes = encoded_bytes_max(record);
+        let bytes = record.encoded_bytes_max();
         let partition = self.place(record, bytes);
         if !(0..self.partitions()).contains(&partition) {
             self.flush().await?;
@@ -212,8 +208,8 @@ impl TopicProducer {
             if let Ok(Some(found)) = self.client.with_retries(RetryPolicy::NEVER).topic(&self.topic).await
                 && !found.partitions.is_empty()
             {
-                self.partitions.0 = leaders_of(&found);
-                self.sticky.1 = 0;
+                self.partitions.0 = leader_availability(&found);
+                self.sticky.bytes_left = 0;
             }
         }
     }
@@ -224,12 +220,13 @@ impl TopicProducer {
         if let Some(partition) = record.partition.or_else(|| Some(self.partitioner.partition(key?, count))) {
             return partition;
         }
-        if self.sticky.1 == 0 || self.is_round_robin {
-            let mut following = (1..=count).map(|step| (self.sticky.0 + step) % count);
-            self.sticky = (following.find(|index| self.partitions.0[*index as usize]).unwrap_or(0), STICKY_BYTES);
+        if self.is_round_robin {
+            self.sticky.bytes_left = 0;
         }
-        self.sticky.1 = self.sticky.1.saturating_sub(bytes);
-        self.sticky.0
+        let has_leader = &self.partitions.0;
+        self.sticky.place(bytes, |old| {
+            (1..=count).map(|step| (old + step) % count).find(|index| has_leader[*index as usize]).unwrap_or(0)
+        })
     }
 
     /// Sends the open batches as soon as the round before them is acknowledged.
@@ -392,17 +389,9 @@ pub async fn fetch_or_create_topic(
     client: &KafkaClient,
     topic: &str,
 ) -> Result<Option<MetadataResponseTopic>, ClientError> {
-    let requested = MetadataRequestTopic::default().with_name(Some(text(topic).into()));
-    let request = MetadataRequest::default().with_topics(Some(vec![requested])).with_allow_auto_topic_creation(true);
-    let request = request.with_include_topic_authorized_operations(true);
-    let read = |response: MetadataResponse| {
-        let found = response.topics.into_iter().next().ok_or_else(|| Refusal::missing(topic))?;
-        check_auto_created(found.error_code, topic)?;
-        if found.partitions.is_empty() { Err(Refusal::missing(topic)) } else { Ok(found) }
-    };
     let hasty = client.with_retries(CREATION);
     let found = client.retry(|| async {
-        match hasty.call(Destination::Any, 8..=12, &request, read).await {
+        match auto_create_topic(&hasty, topic, true).await {
             Err(error) if error.code() == ErrorCode::UnknownTopicOrPartition => Ok(None),
             Err(ClientError::TimedOut { last, .. }) => Err(*last),
             found => found.map(Some),
@@ -419,18 +408,4 @@ async fn batch_limit(client: &KafkaClient, topic: &str, found: &MetadataResponse
     }
     let settings = client.describe_configs(&ConfigResource::Topic(topic.to_owned())).await.ok()??;
     settings.into_iter().find(|setting| setting.effective.name == "max.message.bytes")?.effective.value?.parse().ok()
-}
-
-/// Whether each partition has a leader.
-fn leaders_of(topic: &MetadataResponseTopic) -> Vec<bool> {
-    let mut partitions: Vec<_> = topic.partitions.iter().map(|it| (it.partition_index, it.leader_id.0 >= 0)).collect();
-    partitions.sort_unstable();
-    partitions.into_iter().map(|(_, has_leader)| has_leader).collect()
-}
-
-/// An upper bound on the record's size in a batch.
-fn encoded_bytes_max(record: &OutgoingRecord) -> usize {
-    let of = |field: &Option<Bytes>| 5 + field.as_ref().map_or(0, Bytes::len);
-    let headers = record.headers.iter().map(|header| 5 + header.key.len() + of(&header.value));
-    26 + of(&record.key) + of(&record.value) + headers.sum::<usize>()
 }

@@ -1,25 +1,11 @@
 //! Record types for producing and for display. Pure.
 
-use bytes::Bytes;
-
 use super::filter::KeyOrValue;
 use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
 use ottla_client::ConsumedRecord;
 use ottla_records::{BatchHeader, Header, Record};
-use ottla_schemas::Framed;
 
-/// A record for a producer.
-#[derive(Clone, Default, PartialEq, Eq, Debug)]
-pub struct OutgoingRecord {
-    /// With `None`, the partition is chosen by key, or arbitrarily if there is no key.
-    pub partition: Option<PartitionIndex>,
-    /// `None` means the current time.
-    pub timestamp_ms: Option<WallMillis>,
-    pub key: Option<Bytes>,
-    /// `None` is a tombstone.
-    pub value: Option<Bytes>,
-    pub headers: Vec<Header>,
-}
+pub use ottla_client::OutgoingRecord;
 
 /// A borrowed view of a stored record, with its position.
 #[derive(Clone, Copy, Default, Debug)]
@@ -38,11 +24,6 @@ pub struct StoredRecordRef<'a> {
 impl<'a> StoredRecordRef<'a> {
     pub(super) fn part(&self, part: KeyOrValue) -> Option<&'a [u8]> {
         if part == KeyOrValue::Key { self.key } else { self.value }
-    }
-
-    /// The header that names the schema of the key or the value.
-    pub(super) fn schema_header(&self, part: KeyOrValue) -> Option<&'a [u8]> {
-        self.headers.iter().rfind(|header| header.key == Framed::HEADERS[part as usize])?.value.as_deref()
     }
 
     /// A record of a batch.

@@ -159,12 +159,7 @@ impl PartDecoder {
     ) -> Option<DecodedPart> {
         let stored = stored_part(record, part)?;
         let plain = |failure| Some(DecodedPart::stored(stored, failure));
-        let header = record.headers.iter().rfind(|header| header.key == Framed::HEADERS[part as usize]);
-        let header = header.and_then(|header| header.value.as_deref());
-        if header.is_none() && !matches!(stored.first(), Some(0 | 1)) {
-            return plain(None);
-        }
-        let Ok(framed) = Framed::parse(stored, header) else { return plain(None) };
+        let Some(framed) = part.framed(stored, &record.headers) else { return plain(None) };
         let is_meant = framed.is_unambiguous();
         let schema = match &self.schemas {
             Ok(Some(schemas)) => self.find(schemas, part, framed.schema),
