@@ -5,7 +5,7 @@ They must not need a heavy toolchain either, and `plain` ones need neither root 
 """
 
 import suites
-from runner.preparation import arm, every_file, operations_fuzzer, pytest_folder, pytest_in_namespaces, with_releases
+from runner.preparation import arm, operations_fuzzer, pytest_folder, pytest_in_namespaces, with_releases
 from runner.suite import Part, Suite
 
 SUITES = [
@@ -47,7 +47,7 @@ SUITES = [
     Suite("guarantees", "no acknowledgement before the sync, the high watermark over a failover, read_committed",
           pytest_folder("guarantees"), covers="src/storage src/partitions compat-tests/harness", plain=True),
     Suite("restarts", "nodes are killed and started at once; two live nodes with one id are refused",
-          with_releases(pytest_folder("restarts", "suite.py"), cases="mixed", full=True),
+          with_releases(pytest_folder("restarts"), cases="mixed", full=True),
           covers="src/metadata src/peer src/server", short=Part(cases="killed moved twins")),
     Suite("chaos", "three nodes: processes, networks, disks and clocks fail in forty ways; most of them take root",
           with_releases(suites.chaos, cases="upgraded inherited inherited-at-once"),
@@ -111,7 +111,7 @@ SUITES = [
           suites.mirror, covers="src/broker compat-tests/connect"),
     # Services
     Suite("balancing", "brokers are filled, drained and removed under load, also over kills; every record is counted",
-          pytest_folder("balancing", every_file("balancing")), covers="src/metadata/controller/balancing", plain=True,
+          pytest_folder("balancing"), covers="src/metadata/controller/balancing", plain=True,
           short=Part(cases="one_more_and_one_less")),
     Suite("tiering", "tiered storage on two S3 servers and a folder: real consumers, store faults, switching off",
           pytest_folder("tiering"),
@@ -128,7 +128,7 @@ SUITES = [
           pytest_folder("encryption"), covers="src/encryption", plain=True,
           short=Part(cases="planted_value format_3_opens")),
     Suite("backups", "every kind of node and its backup is verified; a deleted topic is restored",
-          pytest_folder("backups", "suite.py"), covers="src/offline", plain=True, short=Part(cases="deleted-topic")),
+          pytest_folder("backups"), covers="src/offline", plain=True, short=Part(cases="deleted-topic")),
     Suite("registry", "the schema registry: its API, its topic, rights, limits, kills, and real clients",
           suites.registry,
           covers="src/registry src/schemas src/web docs/develop/schema-registry.md", plain=True,
@@ -141,7 +141,7 @@ SUITES = [
           covers="src/web src/rest src/registry src/tools/redrive src/base/memory src/api/new_state.rs",
           extended=True, short=Part(cases="pool login forged audited denied fields proxy http_1_0 limited has_a_row")),
     Suite("dev", "`ottla dev`: its services, kept data, seeds, and a real client under each of its faults",
-          pytest_folder("dev", "suite.py daily_cases.py test_demo.py"),
+          pytest_folder("dev"),
           covers="src/dev src/tools/seed src/tools/demo src/cli/dev.rs", plain=True,
           short=Part(cases="services seed_twice")),
     Suite("commands", "produce, consume, groups and Ottla's other commands; profiles; input files as people save them",
@@ -151,7 +151,7 @@ SUITES = [
           pytest_folder("serialization"), covers="src/schemas src/tools/records src/cli docs/develop/querying.md",
           extended=True),
     Suite("monitoring", "health pages, and a real Prometheus with the dashboard and the alerts on three nodes",
-          pytest_folder("monitoring", every_file("monitoring")),
+          pytest_folder("monitoring"),
           covers="src/monitoring src/metrics docs/grafana docs/prometheus", plain=True,
           short=Part(cases="single_node"), tools="prometheus"),
     Suite("smoke", "the tutorial as printed, the console without a browser, metrics, and TLS with SCRAM and ACLs",
@@ -180,7 +180,7 @@ SUITES = [
           covers="src/network src/config/proxy_protocol.rs compat-tests/harness/packages.py", extended=True,
           short=Part(cases="header")),
     Suite("restoring", "all disks are lost and the cluster comes back from its bucket; receipts of erasures are proved",
-          pytest_folder("restoring", "suite.py"), covers="src/offline src/tier src/tier-format",
+          pytest_folder("restoring"), covers="src/offline src/tier src/tier-format",
           short=Part(cases="folder")),
     Suite("recoveries", "each cell of the table of state; records return with their retention, schemas and ACLs",
           with_releases(pytest_folder("recoveries"), "OTTLA_LEVEL_7_BIN", "previous_release"),
@@ -222,7 +222,7 @@ SUITES = [
     Suite("conversion", "a directory of OTTLA_OLD_BIN is served at once, and converted in spite of kills",
           with_releases(suites.conversion), covers="src/storage"),
     Suite("import", "the directories of a real Kafka are imported and exported, under running clients and after kills",
-          pytest_folder("import", every_file("import")), covers="src/offline compat-tests/harness/old_kafka.py"),
+          pytest_folder("import"), covers="src/offline compat-tests/harness/old_kafka.py"),
     Suite("migrate", "`ottla migrate check`, `compare` with Kafka 2.8, 3.9 and 4.4: planted findings and differences",
           suites.migrate, covers="src/tools compat-tests/harness/old_kafka.py",
           short=Part(cases="a_copy_that_goes_on")),
@@ -231,7 +231,7 @@ SUITES = [
     Suite("operations", "docs/operate/operations.md, step by step: a node is down, added, drained, replaced, upgraded",
           suites.operations, covers="src/metadata docs/operate/operations.md"),
     Suite("runbooks", "the manual's runbooks as printed, under load; the records are counted afterwards",
-          pytest_folder("runbooks", every_file("runbooks")), covers="src/metadata/quorum docs/operate/operations.md",
+          pytest_folder("runbooks"), covers="src/metadata/quorum docs/operate/operations.md",
           short=Part(cases="lost_majority_static old_voters_are_refused deleted_topic copy_served_alone")),
     # Kafka's own tools and tests
     Suite("tools", "Kafka's own command-line tools; --compare puts their output beside a real Kafka's",

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from harness import nginx, toolchain
 from runner.folders import folder_of
-from runner.preparation import every_file, pytest_command, pytest_folder, pytest_in_namespaces, with_releases
+from runner.preparation import pytest_command, pytest_folder, pytest_in_namespaces, with_releases
 from runner.suite import Program
 
 HERE = Path(__file__).resolve().parent
@@ -199,7 +199,7 @@ def migrate(options: Namespace) -> list[Program]:
 
 def rest(options: Namespace) -> list[Program]:
     toolchain.need("curl")
-    return pytest_folder("rest", "v[23]_*.py")(options)
+    return pytest_folder("rest")(options)
 
 
 def kubernetes(options: Namespace) -> list[Program]:
@@ -264,7 +264,7 @@ def registry(options: Namespace) -> list[Program]:
     if not cases or "java" in cases:
         report = HERE / "java" / "src" / "ottla" / "compat" / "Report.java"
         env["OTTLA_JAVA_CLIENT"] = toolchain.java_classes(folder / "java", KAFKA, report)
-    return [replace(program, env=env) for program in pytest_folder("registry", every_file("registry"))(options)]
+    return [replace(program, env=env) for program in pytest_folder("registry")(options)]
 
 
 def chaos(options):
@@ -296,7 +296,7 @@ def install(options: Namespace) -> list[Program]:
     if not release:
         toolchain.need("cargo", "dpkg-deb", "dpkg-shlibdeps")
     env = {"OTTLA_RELEASE": os.path.abspath(release)} if release else {}
-    return [replace(program, env=env) for program in pytest_folder("install", "suite.py")(options)]
+    return [replace(program, env=env) for program in pytest_folder("install")(options)]
 
 
 def retention(options):

@@ -14,25 +14,17 @@ from runner.suite import Prepare, Program
 
 # The commit that is built if the variable names no binary.
 RELEASES = {"OTTLA_OLD_BIN": "1c1c712", "OTTLA_PREVIOUS_BIN": "928d2afa", "OTTLA_LEVEL_7_BIN": "c99f0f61"}
-# The files in which pytest looks for tests, and whose asserts it rewrites, unless a suite names others.
-TEST_FILES = "test_*.py *_cases.py cases_*.py"
 
 
-def pytest_folder(name: str, files: str = TEST_FILES) -> Prepare:
+def pytest_folder(name: str) -> Prepare:
     """Runs pytest on the folder of a suite, with that folder's requirements.txt if it has one."""
     def prepare(options: Namespace) -> list[Program]:
         owner = name if (folder_of(name) / "requirements.txt").exists() else "runner"
         python = toolchain.python_with(owner, folder_of(owner) / "requirements.txt")
-        command = pytest_command(folder_of(name), options.cases, python, files, options.full)
+        command = pytest_command(folder_of(name), options.cases, python, options.full)
         return [Program(name, command, limit_s=7200 if options.full else 3600)]
 
     return prepare
-
-
-def every_file(name: str) -> str:
-    """The `files` of a suite whose tests may be in any module of its folder."""
-    # A plain *.py would also make pytest rewrite the asserts of every imported library.
-    return f"*/{name}/*.py"
 
 
 def pytest_in_namespaces(name: str) -> Prepare:
@@ -45,11 +37,11 @@ def pytest_in_namespaces(name: str) -> Prepare:
     return prepare
 
 
-def pytest_command(folder: Path, cases: str | None, python: str | Path = sys.executable, files: str = TEST_FILES,
+def pytest_command(folder: Path, cases: str | None, python: str | Path = sys.executable,
                    full: bool = False) -> list[str | Path]:
     """The command that runs the tests in `folder` that the words of `cases` select, or all."""
     return [python, "-m", "pytest", "-p", "runner.pytest_plugin", "-p", "no:cacheprovider", "--quiet", "--tb=short",
-            "--capture=no", "--strict-markers", "-o", f"python_files={files}", "--basetemp=cases",
+            "--capture=no", "--strict-markers", "-o", "python_files=test_*.py", "--basetemp=cases",
             f"--rootdir={folder}", f"--cases={cases or ''}", *(["--full"] if full else []), folder]
 
 

@@ -37,6 +37,11 @@ def test_paths_match_by_whole_components() -> None:
     assert "balancing" in covering("src/metadata") - covering("src/metadata/lib.rs")
 
 
+def test_tests_are_in_files_that_pytest_collects() -> None:
+    others = [file for file in ROOT.glob("compat-tests/**/*.py") if not file.name.startswith("test_")]
+    assert [file for file in others if re.search(r"(?m)^def test_", file.read_text())] == []
+
+
 def test_one_version_of_confluent_kafka() -> None:
     files = [*ROOT.glob("compat-tests/**/requirements.txt"), *ROOT.glob("scripts/**/requirements.txt")]
     assert len({it for file in files for it in re.findall(r"confluent-kafka.*==(.*)", file.read_text())}) == 1

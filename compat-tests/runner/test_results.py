@@ -147,13 +147,13 @@ def test_pytest_results(tmp_path: Path, cases: str, expected: list[str]) -> None
     pytest.param("copy_by_hand copy_large", False, "copy_by_hand copy_large", id="marked_cases"),
 ])
 def test_case_selection(tmp_path: Path, cases: str, full: bool, expected: str) -> None:
-    (tmp_path / "named_cases.py").write_text(NAMED_CASES)
+    (tmp_path / "test_named.py").write_text(NAMED_CASES)
     outcome, code = run_pytest(tmp_path, cases, full)
     assert (" ".join(name for name, _ in outcome.ok), code) == (expected, 0)
 
 
 def test_failed_inner_check_fails_its_test(tmp_path: Path) -> None:
-    (tmp_path / "inner_cases.py").write_text(INNER_CHECKS)
+    (tmp_path / "test_inner.py").write_text(INNER_CHECKS)
     outcome, code = run_pytest(tmp_path, "")
     assert ([name for name, _ in outcome.failed], outcome.figures, code) == (["step", "steps"], ["size 3 MB"], 1)
     assert "(1 + 1) == 3" in dict(outcome.failed)["step"]

@@ -10,9 +10,6 @@ from fleet import Fleet
 
 from harness.report import Report
 
-# A program that traffic.py starts.
-collect_ignore = ["librdkafka.py"]
-
 
 @pytest.fixture(params=variants.DEFAULT)
 def is_secured(request: pytest.FixtureRequest) -> bool:

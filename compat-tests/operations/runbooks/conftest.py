@@ -12,7 +12,7 @@ from harness.report import Report
 
 @pytest.fixture
 def is_tiered() -> bool:
-    """Whether the site has a tier and encryption. books.py runs its cases both ways."""
+    """Whether the site has a tier and encryption. test_runbooks.py runs its cases both ways."""
     return False
 
 

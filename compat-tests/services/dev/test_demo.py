@@ -8,7 +8,7 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
-from daily_cases import command, kept, seeded
+from test_daily_use import command, kept, seeded
 from running import PROGRAM, Dev, dev, http, ottla
 
 from harness.waiting import LIMIT_S, until

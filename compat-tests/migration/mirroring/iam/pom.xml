@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- AWS's signer for Java, which iam_cases.py compares Ottla's logins with. -->
+<!-- AWS's signer for Java, which test_iam.py compares Ottla's logins with. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>ottla.compat</groupId>

@@ -1,0 +1,5 @@
+"""Makes a failed `assert` in the shared code of this suite show its values."""
+
+import pytest
+
+pytest.register_assert_rewrite("loads", "server")
