@@ -19,7 +19,7 @@ from bench.load import LEADERS_LIMIT_S
 from bench.results import Results
 from bench.subject import Contestant
 from bench.table import AtMost, Row
-from harness.speaker import Speaker
+from harness.raw_client import RawClient
 from harness.web import Site, Web
 
 CLIENTS, SECONDS, PAUSE_S, FIELDS = 8, 4, 0.002, 4000
@@ -78,7 +78,7 @@ def prepare(site: Site) -> None:
     topics = [*wire.topic("steady", 1, VALIDATED), *wire.topic("sparse", 1), *wire.topic("json", 1)]
     wire.insist(site.node(), [wire.broker_ready(), *topics, *wire.topic("wide", 2000)], LEADERS_LIMIT_S)
     assert site.registry().post("/subjects/Sparse/versions", {"schema": SPARSE}).ok()["id"] == 1
-    client = Speaker(site.bootstrap)
+    client = RawClient(site.bootstrap)
     for _record in range(100):
         produce(client, "sparse", record())
 
@@ -87,14 +87,14 @@ def record() -> bytes:
     return wire.batch(struct.pack(">bi", 0, 1) + bytes(FIELDS), int(time.time() * 1000))
 
 
-def produce(client: Speaker, topic: str, batch: bytes) -> None:
+def produce(client: RawClient, topic: str, batch: bytes) -> None:
     data = [{"name": topic, "partition_data": [{"index": 0, "records": batch}]}]
     answer = client.call("Produce", 7, transactional_id=None, acks=-1, timeout_ms=30_000, topic_data=data)
     assert answer["responses"][0]["partition_responses"][0]["error_code"] == 0, answer
 
 
 def p99_ms(site: Site, flood: Flood, flooded: Site) -> float:
-    client, batch, times = Speaker(site.bootstrap), record(), []
+    client, batch, times = RawClient(site.bootstrap), record(), []
     begun, done = multiprocessing.Event(), multiprocessing.Event()
     user = multiprocessing.Process(target=send, args=(flooded.url(flood.service), flood, begun, done))
     user.start()

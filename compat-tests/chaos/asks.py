@@ -3,13 +3,10 @@ node: who leads the metadata quorum and votes there, what the node itself knows 
 quotas.
 """
 
-import socket
-import struct
 from dataclasses import dataclass
 
-METADATA, UPDATE_FEATURES = 3, 57
-DESCRIBE_QUOTAS, ALTER_QUOTAS = 48, 49
-ELECT, ALTER_REASSIGNMENTS, LIST_REASSIGNMENTS, DESCRIBE_QUORUM, ADD_VOTER, REMOVE_VOTER = 43, 45, 46, 55, 80, 81
+from harness.raw_client import RawClient
+
 PREFERRED, UNCLEAN = 0, 1
 LIMIT_S = 2
 
@@ -30,15 +27,11 @@ class Part:
 
 def metadata(node):
     """(the ids of the brokers, {topic: its partitions}), as this very node knows them."""
-    answer = _ask(node, METADATA, 1, struct.pack(">i", -1), flexible=False)
-    brokers = answer.plain(lambda: (answer.number(">i"), answer.plain_text(), answer.number(">i"),
-                                    answer.plain_text())[0])
-    answer.number(">i")
-    ids = lambda: answer.plain(lambda: answer.number(">i"))
-    part = lambda: (answer.number(">h"), Part(answer.number(">i"), answer.number(">i"), ids(), ids()))[1]
-    topic = lambda: (answer.number(">h"), answer.plain_text(), answer.number(">b"), answer.plain(part))[1::2]
-    topics = answer.plain(topic)
-    return set(brokers), {topic: sorted(parts, key=lambda one: one.id) for topic, parts in topics}
+    response = _ask(node, "Metadata", 1, topics=None)
+    topics = {topic["name"]: [Part(it["partition_index"], it["leader_id"], it["replica_nodes"], it["isr_nodes"])
+                              for it in sorted(topic["partitions"], key=lambda it: it["partition_index"])]
+              for topic in response["topics"]}
+    return {broker["node_id"] for broker in response["brokers"]}, topics
 
 
 def quorum(node):
@@ -52,188 +45,73 @@ def voters(node):
 
 
 def _describe(node):
-    answer = _ask(node, DESCRIBE_QUORUM, 0, _array([_text("__cluster_metadata") + _array([struct.pack(">i", 0) + _END])
-                                                    + _END]) + _END)
-    answer.accept()
-    ((partition,),) = answer.array(lambda: (answer.text(), answer.array(lambda: _partition(answer)), answer.end())[1])
-    return partition
-
-
-def _partition(answer):
-    answer.number(">i")
-    answer.accept()
-    leader, epoch = answer.number(">i"), answer.number(">i")
-    answer.number(">q")
-    replicas = lambda: answer.array(lambda: (answer.number(">i"), answer.number(">q"), answer.end())[0])
-    voting, _ = set(replicas()), replicas()
-    answer.end()
-    return leader, epoch, voting
+    wanted = [{"topic_name": "__cluster_metadata", "partitions": [{"partition_index": 0}]}]
+    (topic,) = _accepted(_ask(node, "DescribeQuorum", 0, topics=wanted))["topics"]
+    (found,) = map(_accepted, topic["partitions"])
+    return found["leader_id"], found["leader_epoch"], {voter["replica_id"] for voter in found["current_voters"]}
 
 
 def add_voter(node, added, directory):
     """Has a controller vote that follows the quorum."""
-    listener = _text("CONTROLLER") + _text(added.controller_host) + struct.pack(">H", added.controller_port) + _END
-    body = b"\0" + struct.pack(">ii", LIMIT_S * 1000, added.number) + directory + _array([listener]) + _END
-    _changed(_ask(node, ADD_VOTER, 0, body))
+    listener = {"name": "CONTROLLER", "host": added.controller_host, "port": added.controller_port}
+    _accepted(_ask(node, "AddRaftVoter", 0, cluster_id=None, timeout_ms=LIMIT_S * 1000, voter_id=added.number,
+                   voter_directory_id=directory, listeners=[listener]))
 
 
 def remove_voter(node, removed, directory):
     """Has a voter vote no more."""
-    _changed(_ask(node, REMOVE_VOTER, 0, b"\0" + struct.pack(">i", removed.number) + directory + _END))
-
-
-def _changed(answer):
-    answer.number(">i")
-    answer.accept()
+    _accepted(_ask(node, "RemoveRaftVoter", 0, cluster_id=None, voter_id=removed.number, voter_directory_id=directory))
 
 
 def reassign(node, topic, wanted):
     """Begins reassignments of a topic's partitions: {partition: replicas, or None to call it off}."""
-    partitions = [struct.pack(">i", number) + _replicas(replicas) + _END for number, replicas in wanted.items()]
-    body = struct.pack(">i", LIMIT_S * 1000) + _array([_text(topic) + _array(partitions) + _END]) + _END
-    answer = _ask(node, ALTER_REASSIGNMENTS, 0, body)
-    answer.number(">i")
-    answer.accept()
-    answer.text()
-    answer.array(lambda: (answer.text(), answer.array(lambda: _taken(answer)), answer.end()))
-
-
-def _taken(answer):
-    answer.number(">i")
-    answer.accept()
-    answer.text()
-    answer.end()
+    with RawClient(node.bootstrap, LIMIT_S) as client:
+        response = _accepted(client.reassign(topic, wanted, LIMIT_S * 1000))
+    for result in response["responses"]:
+        for partition in result["partitions"]:
+            _accepted(partition)
 
 
 def reassigning(node):
     """How many partitions are being reassigned."""
-    answer = _ask(node, LIST_REASSIGNMENTS, 0, struct.pack(">i", LIMIT_S * 1000) + b"\0" + _END)
-    answer.number(">i")
-    answer.accept()
-    answer.text()
-    ids = lambda: answer.array(lambda: answer.number(">i"))
-    one = lambda: (answer.number(">i"), ids(), ids(), ids(), answer.end())
-    topics = answer.array(lambda: (answer.text(), answer.array(one), answer.end())[1])
-    return sum(map(len, topics))
+    response = _accepted(_ask(node, "ListPartitionReassignments", 0, timeout_ms=LIMIT_S * 1000, topics=None))
+    return sum(len(topic["partitions"]) for topic in response["topics"])
 
 
 def elect(node, kind, topic, partitions):
     """Asks for elections. What comes of each partition is not looked at: one that is not needed is refused."""
-    numbers = _array([struct.pack(">i", number) for number in partitions])
-    body = struct.pack(">b", kind) + _array([_text(topic) + numbers + _END]) + struct.pack(">i", LIMIT_S * 1000) + _END
-    answer = _ask(node, ELECT, 2, body)
-    answer.number(">i")
-    answer.accept()
+    wanted = [{"topic": topic, "partitions": list(partitions)}]
+    _accepted(_ask(node, "ElectLeaders", 2, election_type=kind, topic_partitions=wanted, timeout_ms=LIMIT_S * 1000))
 
 
 def raise_feature(node, feature, level):
     """Raises the level of a feature of the cluster."""
-    update = _text(feature) + struct.pack(">hb", level, 1) + _END
-    answer = _ask(node, UPDATE_FEATURES, 1, struct.pack(">i", LIMIT_S * 1000) + _array([update]) + b"\0" + _END)
-    answer.number(">i")
-    answer.accept()
-    answer.text()
-    answer.array(lambda: (answer.text(), answer.accept(), answer.text(), answer.end()))
+    updates = [{"feature": feature, "max_version_level": level, "upgrade_type": 1}]
+    response = _ask(node, "UpdateFeatures", 1, timeout_ms=LIMIT_S * 1000, feature_updates=updates, validate_only=False)
+    for result in (response, *response["results"]):
+        _accepted(result)
 
 
 def set_quota(node, client, key, value):
     """Sets a quota of a client id."""
-    entity = struct.pack(">i", 1) + _plain("client-id") + _plain(client)
-    values = struct.pack(">i", 1) + _plain(key) + struct.pack(">d?", value, False)
-    answer = _ask(node, ALTER_QUOTAS, 0, struct.pack(">i", 1) + entity + values + b"\0", flexible=False)
-    answer.number(">i")
-    answer.number(">i")
-    answer.accept()
+    entry = {"entity": [{"entity_type": "client-id", "entity_name": client}],
+             "ops": [{"key": key, "value": value, "remove": False}]}
+    _accepted(_ask(node, "AlterClientQuotas", 0, entries=[entry], validate_only=False)["entries"][0])
 
 
 def quotas(node):
     """All quotas: [(entity, values)], sorted."""
-    answer = _ask(node, DESCRIBE_QUOTAS, 0, struct.pack(">i?", 0, False), flexible=False)
-    answer.number(">i")
-    answer.accept()
-    answer.plain_text()
-    entity = lambda: answer.plain(lambda: (answer.plain_text(), answer.plain_text()))
-    values = lambda: answer.plain(lambda: (answer.plain_text(), answer.number(">d")))
-    return sorted(answer.plain(lambda: (entity(), sorted(values()))))
+    entries = _accepted(_ask(node, "DescribeClientQuotas", 0, components=[], strict=False))["entries"] or []
+    return sorted(([(it["entity_type"], it["entity_name"]) for it in entry["entity"]],
+                   sorted((it["key"], it["value"]) for it in entry["values"])) for entry in entries)
 
 
-# What a flexible request and its parts end with: no tagged fields.
-_END = b"\0"
+def _accepted(result):
+    if result["error_code"]:
+        raise Refused(f"error code {result['error_code']}")
+    return result
 
 
-def _array(items):
-    return bytes([len(items) + 1]) + b"".join(items)
-
-
-def _text(text):
-    return bytes([len(text) + 1]) + text.encode()
-
-
-def _replicas(replicas):
-    return b"\0" if replicas is None else _array([struct.pack(">i", replica) for replica in replicas])
-
-
-def _plain(text):
-    return struct.pack(">h", len(text)) + text.encode()
-
-
-class _Answer:
-    def __init__(self, data):
-        self.data, self.at = data, 0
-
-    def number(self, form):
-        (number,) = struct.unpack_from(form, self.data, self.at)
-        self.at += struct.calcsize(form)
-        return number
-
-    def length(self):
-        number, shift = 0, 0
-        while True:
-            byte = self.number(">B")
-            number |= (byte & 127) << shift
-            shift += 7
-            if byte < 128:
-                return number - 1
-
-    def array(self, item):
-        return [item() for _ in range(self.length())]
-
-    def text(self):
-        length = self.length()
-        if length < 0:
-            return None
-        self.at += length
-        return self.data[self.at - length:self.at].decode()
-
-    def plain(self, item):
-        """An array as the versions before flexible ones have it."""
-        return [item() for _ in range(self.number(">i"))]
-
-    def plain_text(self):
-        """And a text."""
-        length = self.number(">h")
-        if length < 0:
-            return None
-        self.at += length
-        return self.data[self.at - length:self.at].decode()
-
-    def end(self):
-        assert self.number(">B") == 0, "tagged fields are not expected here"
-
-    def accept(self):
-        code = self.number(">h")
-        if code:
-            raise Refused(f"error code {code}")
-
-
-def _ask(node, key, version, body, flexible=True):
-    frame = struct.pack(">hhih", key, version, 1, 5) + b"chaos" + (_END if flexible else b"") + body
-    with socket.create_connection((node.host, node.port), LIMIT_S) as connection:
-        connection.settimeout(LIMIT_S)
-        connection.sendall(struct.pack(">i", len(frame)) + frame)
-        with connection.makefile("rb") as lines:
-            head = lines.read(4)
-            if len(head) < 4:
-                raise ConnectionError("the node hung up")
-            (length,) = struct.unpack(">i", head)
-            return _Answer(lines.read(length)[5 if flexible else 4:])
+def _ask(node, api, version, **fields):
+    with RawClient(node.bootstrap, LIMIT_S) as client:
+        return client.call(api, version, **fields)

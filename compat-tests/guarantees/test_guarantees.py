@@ -17,9 +17,9 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from harness import admin_requests
 from harness.cluster import Node
 from harness.operated import OperatedCluster
+from harness.raw_client import RawClient
 from harness.reading import to_the_end
 from harness.sick_disk import Fault, SickDisk
-from harness.speaker import Speaker
 from harness.waiting import LIMIT_S, until
 
 TOPIC = "guarded"
@@ -56,7 +56,7 @@ def fetch(node: Node, replica_id: int = CONSUMER) -> dict[str, Any]:
     """The node's response for partition 0, from offset 0. A follower responds too."""
     partition = {"partition": 0, "current_leader_epoch": -1, "fetch_offset": 0, "log_start_offset": -1,
                  "partition_max_bytes": 1 << 20}
-    response = Speaker(node.bootstrap).call(
+    response = RawClient(node.bootstrap).call(
         "Fetch", 11, replica_id=replica_id, max_wait_ms=0, min_bytes=0, max_bytes=1 << 20, isolation_level=0,
         session_id=0, session_epoch=-1, topics=[{"topic": TOPIC, "partitions": [partition]}], forgotten_topics_data=[],
         rack_id="")
@@ -129,8 +129,8 @@ def test_a_new_leader_keeps_the_high_watermark_until_its_follower_fetches(work: 
 def serves_as_leader(node: Node) -> bool:
     """Only a leader accepts a consumer's Fetch v4."""
     partition = {"partition": 0, "fetch_offset": 0, "partition_max_bytes": 1}
-    response = Speaker(node.bootstrap).call("Fetch", 4, replica_id=CONSUMER, max_wait_ms=0, min_bytes=0, max_bytes=1,
-                                            isolation_level=0, topics=[{"topic": TOPIC, "partitions": [partition]}])
+    response = RawClient(node.bootstrap).call("Fetch", 4, replica_id=CONSUMER, max_wait_ms=0, min_bytes=0, max_bytes=1,
+                                              isolation_level=0, topics=[{"topic": TOPIC, "partitions": [partition]}])
     return response["responses"][0]["partitions"][0]["error_code"] == 0
 
 

@@ -3,11 +3,11 @@
 import os
 import subprocess
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import closing, contextmanager
+from contextlib import contextmanager
 from pathlib import Path
 
 from harness.broker import Broker, Target, free_ports
-from harness.speaker import Speaker
+from harness.raw_client import RawClient
 from harness.waiting import LIMIT_S
 
 # The results other than a principal. Clients give up after the first, and reconnect after the second.
@@ -51,38 +51,37 @@ class SaslBroker(Broker):
 
     def authenticate(self, listener: str, mechanism: str, exchange: Callable[[Send], None]) -> str:
         """Runs an exchange on a new connection. Returns the principal, `REJECTED` or `DISCONNECTED`."""
-        speaker = Speaker(self.address(listener))
-        with closing(speaker.stream):
-            return authenticate(speaker, mechanism, exchange)
+        with RawClient(self.address(listener)) as client:
+            return authenticate(client, mechanism, exchange)
 
 
 class AuthenticationFailed(Exception):
     """The broker responded with SASL_AUTHENTICATION_FAILED."""
 
 
-def authenticate(speaker: Speaker, mechanism: str, exchange: Callable[[Send], None]) -> str:
+def authenticate(client: RawClient, mechanism: str, exchange: Callable[[Send], None]) -> str:
     """Authenticates or re-authenticates a connection. Returns the principal, `REJECTED` or `DISCONNECTED`."""
     def send(token: bytes) -> bytes:
-        response = speaker.call("SaslAuthenticate", 1, auth_bytes=token)
+        response = client.call("SaslAuthenticate", 1, auth_bytes=token)
         if response["error_code"] == SASL_AUTHENTICATION_FAILED:
             raise AuthenticationFailed
         assert not response["error_code"], response
         return bytes(response["auth_bytes"])
 
-    response = speaker.call("SaslHandshake", 1, mechanism=mechanism)
+    response = client.call("SaslHandshake", 1, mechanism=mechanism)
     assert not response["error_code"], response
     try:
         exchange(send)
-        return principal(speaker)
+        return principal(client)
     except AuthenticationFailed:
         return REJECTED
     except ConnectionError:
         return DISCONNECTED
 
 
-def principal(speaker: Speaker) -> str:
+def principal(client: RawClient) -> str:
     """The principal of an authenticated connection, such as `User:alice`."""
-    response = speaker.call("CreateDelegationToken", 1, renewers=[], max_lifetime_ms=-1)
+    response = client.call("CreateDelegationToken", 1, renewers=[], max_lifetime_ms=-1)
     assert not response["error_code"], response
     return f"{response['principal_type']}:{response['principal_name']}"
 

@@ -4,21 +4,18 @@ librdkafka has no member of a streams group or of Kafka Connect, so those are ba
 heartbeats, and are members for the 45 seconds of a session.
 """
 
-import struct
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from typing import Any
 
-from bench import wire
-from bench.wire import text
 from confluent_kafka import Consumer, Producer, ShareConsumer, TopicPartition
 from confluent_kafka.admin import NewTopic
 from tools.held import NOT_YET, Streamer
 
+from harness.raw_client import RawClient
 from harness.waiting import LIMIT_S, until
 from harness.web import Site, password
 
-SASL_HANDSHAKE, SASL_AUTHENTICATE, JOIN_GROUP, SYNC_GROUP = (17, 1), (36, 1), (11, 2), (14, 1)
 # Record n of a partition has the timestamp FIRST_MS + n seconds: 2026-01-01T00:00:0nZ.
 FIRST_MS = 1_767_225_600_000
 
@@ -84,7 +81,7 @@ def streamer(site: Site, group: str, topic: str) -> Iterator[None]:
         member = Streamer(port, group, "streamer", topic)
         _log_in(site, member.connection)
         member.beat()
-        return member if member.epoch > 0 else member.connection.socket.close()
+        return member if member.epoch > 0 else member.connection.close()
 
     member = until(f"the coordinator of {group}", lambda: _at_any_node(site, group, joined))
     with member.connection:
@@ -96,18 +93,17 @@ def streamer(site: Site, group: str, topic: str) -> Iterator[None]:
 def add_worker(site: Site, group: str) -> None:
     """Makes a stable group of one worker of Kafka Connect."""
     def joined(port: int) -> bool:
-        with wire.Connection(port) as connection:
-            _log_in(site, connection)
-            protocols = text("connect") + struct.pack(">i", 1) + text("sessioned") + struct.pack(">i", 0)
-            body = text(group) + struct.pack(">ii", 45_000, 45_000) + text("") + protocols
-            answer = connection.ask(wire.request(JOIN_GROUP, body))
-            _, error, generation = answer.take(">ihi")
-            if error in NOT_YET:
+        with RawClient(f"127.0.0.1:{port}") as client:
+            _log_in(site, client)
+            join = client.call("JoinGroup", 2, group_id=group, session_timeout_ms=45_000, rebalance_timeout_ms=45_000,
+                               member_id="", protocol_type="connect",
+                               protocols=[{"name": "sessioned", "metadata": b""}])
+            if join["error_code"] in NOT_YET:
                 return False
-            member = text([answer.text() for _ in range(3)][-1])
-            body = text(group) + struct.pack(">i", generation) + member + struct.pack(">i", 1) + member
-            _, synced = connection.ask(wire.request(SYNC_GROUP, body + struct.pack(">i3s", 3, b"abc"))).take(">ih")
-            assert (error, synced) == (0, 0), f"{group}: errors {error} and {synced}"
+            member = join["member_id"]
+            sync = client.call("SyncGroup", 1, group_id=group, generation_id=join["generation_id"], member_id=member,
+                               assignments=[{"member_id": member, "assignment": b"abc"}])
+            assert (join["error_code"], sync["error_code"]) == (0, 0), f"{group}: {join} and {sync}"
             return True
 
     until(f"the coordinator of {group}", lambda: _at_any_node(site, group, joined))
@@ -122,8 +118,6 @@ def _at_any_node(site: Site, group: str, attempt: Any) -> Any:
     return next(filter(None, (attempt(node.port) for node in site.nodes)), None)
 
 
-def _log_in(site: Site, connection: Any) -> None:
+def _log_in(site: Site, client: RawClient) -> None:
     if site.is_secured:
-        login = f"\0admin\0{password('admin')}".encode()
-        for api, body in ((SASL_HANDSHAKE, text("PLAIN")), (SASL_AUTHENTICATE, struct.pack(">i", len(login)) + login)):
-            assert connection.ask(wire.request(api, body)).take(">h") == (0,)
+        client.authenticate("admin", password("admin"))

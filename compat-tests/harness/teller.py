@@ -4,16 +4,14 @@ No client library sends such things. There are two protocols: in the `new` one t
 in the old one it stays, and the producer names its partitions first. Every request returns its error code.
 """
 
-import socket
 import struct
 import time
 
-PRODUCE, FIND_COORDINATOR, INIT_PRODUCER_ID, ADD_PARTITIONS, END, DESCRIBE = 0, 10, 22, 24, 26, 65
+from harness.raw_client import RawClient, encode_varint
+
 LIMIT_S = 10
 # Magic of record batches, and the attribute of those in a transaction.
 MAGIC, TRANSACTIONAL = 2, 0x10
-# What a flexible request and its parts end with: no tagged fields.
-END_OF_FIELDS = b"\0"
 
 
 def _crc_table():
@@ -35,43 +33,12 @@ def crc32c(data):
 
 
 def _varint(number):
-    number = number << 1 ^ number >> 63
-    data = b""
-    while number > 127:
-        data += bytes([number & 127 | 128])
-        number >>= 7
-    return data + bytes([number])
+    return encode_varint(number << 1 ^ number >> 63)
 
 
-def _length(number):
-    """The length of a flexible field, which is stored plus one."""
-    number, data = number + 1, b""
-    while number > 127:
-        data += bytes([number & 127 | 128])
-        number >>= 7
-    return data + bytes([number])
-
-
-def _text(text):
-    return struct.pack(">h", len(text)) + text.encode()
-
-
-def _compact(data):
-    data = data.encode() if isinstance(data, str) else data
-    return _length(len(data)) + data
-
-
-def _ask(address, key, version, body, flexible=False):
-    """The answer behind its header, from `host:port`."""
-    host, port = address.rsplit(":", 1)
-    frame = struct.pack(">hhih", key, version, 1, -1) + (END_OF_FIELDS if flexible else b"") + body
-    with socket.create_connection((host, int(port)), LIMIT_S) as connection:
-        connection.sendall(struct.pack(">i", len(frame)) + frame)
-        with connection.makefile("rb") as answers:
-            head = answers.read(4)
-            if len(head) < 4:
-                raise ConnectionError("the node closed the connection")
-            return answers.read(*struct.unpack(">i", head))[5 if flexible else 4:]
+def _ask(address, api, version, **fields):
+    with RawClient(address, LIMIT_S) as client:
+        return client.call(api, version, **fields)
 
 
 class Teller:
@@ -83,29 +50,23 @@ class Teller:
 
     def coordinator(self, ask):
         """`host:port` of the coordinator, or None while there is none."""
-        answer = _ask(ask, FIND_COORDINATOR, 1, _text(self.name) + b"\1")
-        code, message = struct.unpack_from(">ihh", answer)[1:]
-        at = 8 + max(message, 0)
-        node, length = struct.unpack_from(">ih", answer, at)
-        if code or node < 0:
-            return None
-        host = answer[at + 6:at + 6 + length].decode()
-        return f"{host}:{struct.unpack_from('>i', answer, at + 6 + length)[0]}"
+        found = _ask(ask, "FindCoordinator", 1, key=self.name, key_type=1)
+        return None if found["error_code"] or found["node_id"] < 0 else f"{found['host']}:{found['port']}"
 
     def register(self, coordinator):
         """Takes the transactional id over from any producer before."""
-        answer = _ask(coordinator, INIT_PRODUCER_ID, 1, _text(self.name) + struct.pack(">i", self.timeout_ms))
-        code, number, epoch = struct.unpack_from(">ihqh", answer)[1:]
-        if not code:
-            self.id, self.epoch, self.sequences = number, epoch, {}
-        return code
+        response = _ask(coordinator, "InitProducerId", 1, transactional_id=self.name,
+                        transaction_timeout_ms=self.timeout_ms)
+        if not response["error_code"]:
+            self.id, self.epoch, self.sequences = response["producer_id"], response["producer_epoch"], {}
+        return response["error_code"]
 
     def add(self, coordinator, topic, partition):
         """Names a partition, as the old protocol does before the first record."""
-        body = (_text(self.name) + struct.pack(">qhi", self.id, self.epoch, 1) + _text(topic)
-                + struct.pack(">ii", 1, partition))
-        answer = _ask(coordinator, ADD_PARTITIONS, 0, body)
-        return struct.unpack_from(">h", answer, 4 + 4 + 2 + len(topic) + 4 + 4)[0]
+        response = _ask(coordinator, "AddPartitionsToTxn", 0, v3_and_below_transactional_id=self.name,
+                        v3_and_below_producer_id=self.id, v3_and_below_producer_epoch=self.epoch,
+                        v3_and_below_topics=[{"name": topic, "partitions": [partition]}])
+        return response["results_by_topic_v3_and_below"][0]["results_by_partition"][0]["partition_error_code"]
 
     def batch(self, topic, partition, values, timestamp_ms=None, attributes=TRANSACTIONAL):
         """The next records for a partition, to be delivered now or later."""
@@ -122,31 +83,20 @@ class Teller:
 
     def deliver(self, leader, topic, partition, batch):
         """Sends a batch to the leader of its partition."""
-        how = struct.pack(">hi", -1, LIMIT_S * 1000)
-        if not self.new:
-            body = (_text(self.name) + how + struct.pack(">i", 1) + _text(topic)
-                    + struct.pack(">iii", 1, partition, len(batch)) + batch)
-            answer = _ask(leader, PRODUCE, 8, body)
-            return struct.unpack_from(">h", answer, 4 + 2 + len(topic) + 4 + 4)[0]
-        one = struct.pack(">i", partition) + _compact(batch) + END_OF_FIELDS
-        body = (_compact(self.name) + how + _length(1) + _compact(topic) + _length(1) + one + END_OF_FIELDS * 2)
-        answer = _ask(leader, PRODUCE, 12, body, flexible=True)
-        return struct.unpack_from(">h", answer, 1 + 1 + len(topic) + 1 + 4)[0]
+        data = [{"name": topic, "partition_data": [{"index": partition, "records": batch}]}]
+        response = _ask(leader, "Produce", 12 if self.new else 8, transactional_id=self.name, acks=-1,
+                        timeout_ms=LIMIT_S * 1000, topic_data=data)
+        return response["responses"][0]["partition_responses"][0]["error_code"]
 
     def end(self, coordinator, commits, epoch=None):
         """Commits or aborts. With the epoch of an earlier transaction it is a request that comes late."""
-        what = struct.pack(">qh?", self.id, self.epoch if epoch is None else epoch, commits)
-        if not self.new:
-            return struct.unpack_from(">h", _ask(coordinator, END, 1, _text(self.name) + what), 4)[0]
-        answer = _ask(coordinator, END, 5, _compact(self.name) + what + END_OF_FIELDS, flexible=True)
-        code, number, next_epoch = struct.unpack_from(">hqh", answer, 4)
-        if not code and epoch is None:
-            self.id, self.epoch, self.sequences = number, next_epoch, {}
-        return code
+        response = _ask(coordinator, "EndTxn", 5 if self.new else 1, transactional_id=self.name, producer_id=self.id,
+                        producer_epoch=self.epoch if epoch is None else epoch, committed=commits)
+        if self.new and not response["error_code"] and epoch is None:
+            self.id, self.epoch, self.sequences = response["producer_id"], response["producer_epoch"], {}
+        return response["error_code"]
 
     def state(self, coordinator):
         """The state of its transaction in Kafka's words, or None if this node does not coordinate it."""
-        answer = _ask(coordinator, DESCRIBE, 0, _length(1) + _compact(self.name) + END_OF_FIELDS, flexible=True)
-        code, length = struct.unpack_from(">hB", answer, 4 + 1)
-        at = 8 + length - 1
-        return None if code else answer[at + 1:at + answer[at]].decode()
+        (found,) = _ask(coordinator, "DescribeTransactions", 0, transactional_ids=[self.name])["transaction_states"]
+        return None if found["error_code"] else found["transaction_state"]

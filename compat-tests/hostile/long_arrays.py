@@ -16,8 +16,8 @@ from tempfile import TemporaryDirectory
 import frames
 from harness.broker import Broker, Target, exit_on_sigterm
 from harness.gauges import peak_memory_bytes
+from harness.raw_client import WIRE, Kind, body_kind
 from harness.report import Report, log
-from harness.speaker import WIRE, Kind, body_kind
 from suite import advertised, prepare, receive
 
 ELEMENTS = 20_000

@@ -8,8 +8,8 @@ import pytest
 from kdc import AES_TYPES, LOGIN_MODULE, REALM, Kdc
 
 from harness.broker import Broker, Target, free_ports
+from harness.raw_client import RawClient
 from harness.sasl import SaslBroker, Settings, ottla, properties, running
-from harness.speaker import Speaker
 from harness.stores import KEY, must
 from harness.waiting import until
 
@@ -105,7 +105,7 @@ def test_mirror(kdc: Kdc, kafka_broker: SaslBroker, work: Path) -> None:
         keytab.unlink()
         krb5_conf.unlink()
         ottla("cluster-mirrors", "--start", "--topics", "mirrored", *mirror)
-        until("the first record is mirrored", lambda: Speaker(target.bootstrap).end("mirrored") == 1)
+        until("the first record is mirrored", lambda: RawClient(target.bootstrap).end_offset("mirrored") == 1)
         target.stop()
         ottla("produce", "mirrored", "-B", kafka_broker.bootstrap, given="two\n")
         target.start()
@@ -131,13 +131,13 @@ def test_mirror_renews_tickets(kdc: Kdc, work: Path) -> None:
         ottla("cluster-mirrors", "--create", "--mirror-config", properties(work / "source", settings), *mirror,
               env=kdc.env)
         ottla("cluster-mirrors", "--start", *mirror)
-        until("the first record is mirrored", lambda: Speaker(target.bootstrap).end("mirrored") == 1)
+        until("the first record is mirrored", lambda: RawClient(target.bootstrap).end_offset("mirrored") == 1)
         source.stop()
         expiry, logged = time.time() + LIFETIME_S, len(kdc.log())
         until("the tickets expire", lambda: time.time() > expiry)
         source.start()
         ottla("produce", "mirrored", "-B", source.bootstrap, given="two\n")
-        until("the second record is mirrored", lambda: Speaker(target.bootstrap).end("mirrored") == 2)
+        until("the second record is mirrored", lambda: RawClient(target.bootstrap).end_offset("mirrored") == 2)
         assert f"short-lived@{REALM} for krbtgt/" in kdc.log()[logged:]
 
 

@@ -1,7 +1,6 @@
 """Ottla and Kafka accept and reject the same tickets, and map them to the same principals."""
 
 import time
-from contextlib import closing
 from dataclasses import replace
 
 import pytest
@@ -9,8 +8,8 @@ from kdc import AES_TYPES, REALM, Kdc
 from rules import LISTENERS, OTHER, RULES
 from tickets import NO_SECURITY_LAYER, POSTDATED_AND_INVALID, Login, Ticket
 
+from harness.raw_client import RawClient, encode
 from harness.sasl import DISCONNECTED, REJECTED, SaslBroker, authenticate, ottla, principal
-from harness.speaker import Speaker, encode
 from harness.waiting import until
 
 ALICE = "User:alice"
@@ -82,29 +81,27 @@ def test_malformed_first_token(kdc: Kdc, broker: SaslBroker) -> None:
 @pytest.mark.parametrize("is_mutual", [False, True], ids=["one_way", "mutual"])
 def test_handshake_v0(kdc: Kdc, broker: SaslBroker, is_mutual: bool) -> None:
     """Tokens are sent as bare frames. The broker sends no frame in response to the last one."""
-    speaker = Speaker(broker.address("MAIN"))
+    connection = RawClient(broker.address("MAIN"))
 
     def send(token: bytes) -> bytes:
-        speaker.stream.write(encode("bytes", token))
-        speaker.stream.flush()
-        return speaker.stream.read(int.from_bytes(speaker.stream.read(4), "big"))
+        connection.send(encode("bytes", token))
+        return connection.receive()
 
-    with closing(speaker.stream):
-        assert speaker.call("SaslHandshake", 0, mechanism="GSSAPI") == {"error_code": 0, "mechanisms": ["GSSAPI"]}
-        speaker.stream.write(encode("bytes", Login(kdc, Ticket(is_mutual=is_mutual)).last_token(send)))
-        assert principal(speaker) == ALICE
+    with connection:
+        assert connection.call("SaslHandshake", 0, mechanism="GSSAPI") == {"error_code": 0, "mechanisms": ["GSSAPI"]}
+        connection.send(encode("bytes", Login(kdc, Ticket(is_mutual=is_mutual)).last_token(send)))
+        assert principal(connection) == ALICE
 
 
 @pytest.mark.parametrize("age_s", [0, 1.1], ids=["immediately", "later"])
 def test_reauthentication(kdc: Kdc, broker: SaslBroker, age_s: float) -> None:
     """Kafka requires one second between two re-authentications, but no delay before the first."""
-    speaker = Speaker(broker.address("EXPIRING"))
-    with closing(speaker.stream):
+    with RawClient(broker.address("EXPIRING")) as connection:
         first, second = Login(kdc), Login(kdc)
-        assert authenticate(speaker, "GSSAPI", first) == ALICE
+        assert authenticate(connection, "GSSAPI", first) == ALICE
         due = time.monotonic() + age_s
         until("the session is old enough", lambda: time.monotonic() >= due)
-        assert authenticate(speaker, "GSSAPI", second) == ALICE
+        assert authenticate(connection, "GSSAPI", second) == ALICE
 
 
 def test_keytab_rotation(kdc: Kdc, broker: SaslBroker) -> None:

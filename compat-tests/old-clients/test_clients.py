@@ -7,8 +7,8 @@ import sys
 from pathlib import Path
 
 from harness.broker import Broker, Target
+from harness.raw_client import RawClient
 from harness.report import Report, log
-from harness.speaker import Speaker
 from harness.waiting import until
 from test_versions import SETTING
 
@@ -47,16 +47,16 @@ def failed_steps(broker: Broker, library: str, client_id: str, hopeless: bool) -
         except subprocess.TimeoutExpired:
             return False
 
-    speaker = Speaker(broker.bootstrap)
-    speaker.create(client_id)
-    until("the topic", lambda: speaker.end(client_id) == 0)
+    client = RawClient(broker.bootstrap)
+    client.create_topic(client_id)
+    until("the topic", lambda: client.end_offset(client_id) == 0)
     made = f"made-{client_id}"
     done = {
-        "create": runs("create", made) and until("the topic", lambda: speaker.end(made) == 0),
-        "write": runs("write", client_id) and until("the records", lambda: speaker.end(client_id) == RECORDS),
+        "create": runs("create", made) and until("the topic", lambda: client.end_offset(made) == 0),
+        "write": runs("write", client_id) and until("the records", lambda: client.end_offset(client_id) == RECORDS),
         "read": runs("read", FILLED, HOPELESS_LIMIT_S if hopeless else STEP_LIMIT_S),
     }
-    done["commit"] = not done["read"] or speaker.committed(client_id, FILLED)["committed_offset"] == RECORDS
+    done["commit"] = not done["read"] or client.committed(client_id, FILLED)["committed_offset"] == RECORDS
     return {step for step, is_done in done.items() if not is_done}
 
 
@@ -76,9 +76,9 @@ def check_client(broker: Broker, library: str, client_id: str, failing: dict[str
 def check_libraries(work: Path, report: Report, libraries: list[str]) -> None:
     """Each library, without the setting and with it."""
     with Broker(Target.from_env(), work) as broker:
-        speaker = Speaker(broker.bootstrap)
+        client = RawClient(broker.bootstrap)
         ottla(broker, "produce", FILLED, given="v\n" * RECORDS)
-        until("the coordinator", lambda: not speaker.committed("g", FILLED)["error_code"])
+        until("the coordinator", lambda: not client.committed("g", FILLED)["error_code"])
         for library in libraries:
             with report.check(f"{library}-off"):
                 check_client(broker, library, f"{library}-off", FAILING[library][0])
@@ -87,7 +87,7 @@ def check_libraries(work: Path, report: Report, libraries: list[str]) -> None:
         assert f"ottla {command}" in refusals
         ottla(broker, *command.split())
         until("the setting", lambda: {"api_key": 8, "min_version": 0, "max_version": 10}
-              in speaker.call("ApiVersions", 0)["api_keys"])
+              in client.call("ApiVersions", 0)["api_keys"])
         for library in libraries:
             with report.check(f"{library}-on"):
                 check_client(broker, library, f"{library}-on", FAILING[library][1])

@@ -10,7 +10,7 @@ from typing import Any
 from harness.broker import free_ports
 from harness.cluster import Cluster
 from harness.old_kafka import KafkaCluster
-from harness.speaker import Speaker, shapes
+from harness.raw_client import RawClient, schemas
 from harness.waiting import until
 
 SETTING = "ottla.old.request.versions.enable"
@@ -44,18 +44,18 @@ class Conversation:
     """The answers of one broker to the requests of this file."""
 
     def __init__(self, address: str) -> None:
-        self.admin, self.nobody = (Speaker(address).log_in(user, "p") for user in ("admin", "nobody"))
+        self.admin, self.nobody = (RawClient(address).authenticate(user, "p") for user in ("admin", "nobody"))
         self.answers: list[tuple[str, int, str, Any]] = []
-        self.admin.create("orders")
-        until("the topic", lambda: self.admin.end("orders") == 0)
+        self.admin.create_topic("orders")
+        until("the topic", lambda: self.admin.end_offset("orders") == 0)
         until("the coordinator", lambda: not self.admin.committed("g", "orders")["error_code"])
         for part in (self.partitions, self.offsets, self.topics, self.acls, self.disks, self.tokens):
             part()
 
     def ask(self, api: str, version: int, /, **fields: Any) -> Any:
         """Keeps the answers to both users. Returns that to the super user."""
-        for user, speaker in (("nobody", self.nobody), ("admin", self.admin)):
-            answer = speaker.call(api, version, **fields)
+        for user, client in (("nobody", self.nobody), ("admin", self.admin)):
+            answer = client.call(api, version, **fields)
             self.answers.append((api, version, user, comparable(answer)))
         return answer
 
@@ -87,7 +87,7 @@ class Conversation:
             wanted = [{"name": topic, "num_partitions": 1, "replication_factor": 1, "assignments": [],
                        "configs": [{"name": "retention.ms", "value": "5000"}]} for topic in (name, "orders")]
             self.ask("CreateTopics", version, topics=wanted, timeout_ms=30_000, validate_only=only)
-        until("the topic", lambda: self.admin.end("first") == 0)
+        until("the topic", lambda: self.admin.end_offset("first") == 0)
         self.ask("DescribeConfigs", 0, resources=[
             {"resource_type": TOPIC, "resource_name": name, "configuration_keys": ["retention.ms", "cleanup.policy"]}
             for name in ("first", "never")])
@@ -148,7 +148,7 @@ def test_versions(work: Path) -> None:
     missing = {(key, version) for key, known in their_ranges.items() for version in known
                if version not in our_ranges.get(key, ())}
     assert missing == {(FETCH, version) for version in range(4)}, missing
-    dropped = {(api, version) for api, _, version in shapes("dropped.txt")}
+    dropped = {(api, version) for api, _, version in schemas("dropped.txt")}
     assert dropped <= {(api, version) for api, version, *_ in ours.answers}
     differing = [f"Ottla {our}\nKafka {their}" for our, their in zip(ours.answers, theirs.answers, strict=True)
                  if our != their]

@@ -4,15 +4,15 @@ Every error that a client could retry is raised as `NotYet`.
 """
 
 import io
-import socket
 import struct
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
 from failures import NotYet, require
-from harness.speaker import Speaker
 from model import PARTITIONS, Record
+
+from harness.raw_client import RawClient, decode_varint
 
 TIMEOUT_S = 5
 FETCH_BYTES = 8 << 20
@@ -43,13 +43,6 @@ class Log:
     records: dict[int, Record]
 
 
-class Connection(Speaker):
-    def __init__(self, address: str) -> None:
-        host, port = address.split(":")
-        with socket.create_connection((host, int(port)), TIMEOUT_S) as link:
-            self.stream = link.makefile("rwb")
-
-
 class Reader:
     def __init__(self, addresses: Callable[[], dict[int, str]]) -> None:
         """`addresses` returns the running nodes by their id."""
@@ -63,8 +56,7 @@ class Reader:
     def call(self, node: int, api: str, version: int, /, **fields: Any) -> Any:
         require(node in self.addresses(), f"{api}: node {node} is not running")
         try:
-            connection = Connection(self.addresses()[node])
-            with connection.stream:
+            with RawClient(self.addresses()[node], TIMEOUT_S) as connection:
                 return connection.call(api, version, **fields)
         except (OSError, struct.error) as error:
             raise NotYet(f"{api} to node {node}: {error!r}") from None
@@ -173,9 +165,5 @@ def _bytes(body: io.BytesIO) -> bytes | None:
 
 
 def _varint(body: io.BytesIO) -> int:
-    value = shift = 0
-    while (byte := body.read(1)[0]) & 0x80:
-        value |= (byte & 0x7F) << shift
-        shift += 7
-    value |= byte << shift
+    value = decode_varint(body)
     return value >> 1 ^ -(value & 1)

@@ -18,8 +18,9 @@ from typing import Any
 from failures import NotYet, Violation, eventually, require
 from harness.broker import free_ports
 from harness.cluster import Cluster, Node
+from harness.raw_client import RawClient
 from harness.web import Web
-from reader import Connection, Reader
+from reader import TIMEOUT_S, Reader
 
 # The records of `TYPED` are `ID:FIELD`: the ID of a schema, and the name of its only field.
 TYPED, GUARDED = "typed", "guarded-"
@@ -155,8 +156,7 @@ class Estate:
 
     def can_log_in(self, user: str, password: str) -> bool:
         try:
-            connection = Connection(str(self._node().client_listeners).split("//")[-1])
-            with connection.stream:
+            with RawClient(str(self._node().client_listeners).split("//")[-1], TIMEOUT_S) as connection:
                 return _scram(connection, user, password)
         except OSError as error:
             raise NotYet(f"the login of {user}: {error!r}") from None
@@ -183,7 +183,7 @@ class Estate:
         return running[self.reader.turn % len(running)]
 
 
-def _scram(connection: Connection, user: str, password: str) -> bool:
+def _scram(connection: RawClient, user: str, password: str) -> bool:
     """RFC 5802 with SHA-256."""
     connection.call("SaslHandshake", 1, mechanism="SCRAM-SHA-256")
     first = f"n={user},r=nonce"

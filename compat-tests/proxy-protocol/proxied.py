@@ -14,8 +14,8 @@ from typing import Any
 
 from harness.broker import Broker, Target, free_ports
 from harness.packages import Unpacked
+from harness.raw_client import RawClient
 from harness.sasl import ottla
-from harness.speaker import Speaker
 from harness.stores import KEY, must
 from harness.waiting import LIMIT_S, until
 
@@ -63,23 +63,22 @@ class ProxiedBroker(Broker):
             **(settings or {}),
         })
 
-    def connect(self, listener: str, source: str, header: bytes | None = None) -> Speaker:
+    def connect(self, listener: str, source: str, header: bytes | None = None) -> RawClient:
         """Connects from the address `source`: through HAProxy, or directly and beginning with `header`."""
         port = (self.proxy_ports if header is None else self.ports)[listener]
         with socket.create_connection((self.host, port), LIMIT_S, (source, 0)) as stream:
             stream.sendall(header or b"")
             if LISTENERS[listener][0] == "PLAINTEXT":
-                return Speaker(stream)
+                return RawClient(stream)
             context = ssl.create_default_context(cafile=self.certificate)
             with context.wrap_socket(stream, server_hostname=self.host) as encrypted:
-                return Speaker(encrypted)
+                return RawClient(encrypted)
 
     def is_served(self, listener: str, source: str, header: bytes | None = None) -> bool:
         """Whether a new connection gets a response, rather than being closed."""
         try:
-            speaker = self.connect(listener, source, header)
-            with speaker.stream:
-                return not speaker.call("ApiVersions", 0)["error_code"]
+            with self.connect(listener, source, header) as connection:
+                return not connection.call("ApiVersions", 0)["error_code"]
         except (ConnectionError, ssl.SSLEOFError):
             return False
 
@@ -89,9 +88,9 @@ class ProxiedBroker(Broker):
         ottla("kafka-acls", "--add", "--allow-principal", "User:*", "--allow-host", host, "--operation", "All",
               "--topic", topic, "--bootstrap-server", self.bootstrap)
         with socket.create_connection((self.host, self.port), LIMIT_S, ("127.0.0.99", 0)) as stream:
-            speaker = Speaker(stream)
-        with speaker.stream:
-            until("the ACL takes effect", lambda: not may_describe(speaker, topic))
+            connection = RawClient(stream)
+        with connection:
+            until("the ACL takes effect", lambda: not may_describe(connection, topic))
 
     def refusals(self) -> list[dict[str, Any]]:
         return list(json.loads(ottla("refusals", "--json", "-B", self.bootstrap))["refusals"])
@@ -105,8 +104,8 @@ class ProxiedBroker(Broker):
         return ",".join(f"{name}://{self.host}:{port}" for name, port in {"PLAINTEXT": self.port, **ports}.items())
 
 
-def may_describe(speaker: Speaker, topic: str) -> bool:
-    (found,) = speaker.call("Metadata", 4, topics=[{"name": topic}], allow_auto_topic_creation=False)["topics"]
+def may_describe(connection: RawClient, topic: str) -> bool:
+    (found,) = connection.call("Metadata", 4, topics=[{"name": topic}], allow_auto_topic_creation=False)["topics"]
     assert found["error_code"] in (0, TOPIC_AUTHORIZATION_FAILED), found
     return not found["error_code"]
 

@@ -27,9 +27,8 @@ def broker() -> Iterator[ProxiedBroker]:
 
 @pytest.mark.parametrize("listener", LISTENERS)
 def test_host_acl(broker: ProxiedBroker, listener: str) -> None:
-    speaker = broker.connect(listener, "127.0.0.2")
-    with speaker.stream:
-        assert [topic for topic in ("first", "second", "proxy") if may_describe(speaker, topic)] == ["second"]
+    with broker.connect(listener, "127.0.0.2") as connection:
+        assert [topic for topic in ("first", "second", "proxy") if may_describe(connection, topic)] == ["second"]
     broker.await_refusal("TOPIC_AUTHORIZATION_FAILED", "first", "127.0.0.2")
 
 
@@ -49,9 +48,9 @@ def test_connection_limit(broker: ProxiedBroker, listener: str) -> None:
     with ExitStack() as held:
         for client in clients:
             for _ in range(LIMIT):
-                speaker = broker.connect(listener, client)
-                held.enter_context(speaker.stream)
-                assert not speaker.call("ApiVersions", 0)["error_code"]
+                connection = broker.connect(listener, client)
+                held.enter_context(connection)
+                assert not connection.call("ApiVersions", 0)["error_code"]
             assert not broker.is_served(listener, client)
             broker.await_refusal(f"{client} reached the max.connections.per.ip limit")
     until("closed connections no longer count", lambda: broker.is_served(listener, clients[0]))

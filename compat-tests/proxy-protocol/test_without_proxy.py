@@ -26,9 +26,8 @@ def broker() -> Iterator[ProxiedBroker]:
 def test_header_names_the_client(broker: ProxiedBroker, listener: str) -> None:
     clients = {ALLOWED: ["ipv4"], f"::ffff:{ALLOWED}": ["ipv4"], "2001:db8::7": ["ipv6"], "127.0.0.3": []}
     for client, topics in clients.items():
-        speaker = broker.connect(listener, PROXY, header_of(listener, client))
-        with speaker.stream:
-            assert [topic for topic in ("ipv4", "ipv6") if may_describe(speaker, topic)] == topics, client
+        with broker.connect(listener, PROXY, header_of(listener, client)) as connection:
+            assert [topic for topic in ("ipv4", "ipv6") if may_describe(connection, topic)] == topics, client
 
 
 @pytest.mark.parametrize("listener", LISTENERS)

@@ -18,7 +18,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
 from binary_surface import environment
 from harness.connect_mock import MockWorker
-from harness.speaker import Speaker
+from harness.raw_client import RawClient
 
 SCENARIO = Path(__file__).with_name("json-scenario.txt")
 WAIT_S = 30
@@ -126,7 +126,7 @@ def _start(brokers: ExitStack, work: Path, *arguments: str) -> dict[str, Any]:
 
 def _open_transaction(address: str, topic: str) -> None:
     """No command leaves a transaction open, so this sends the requests itself."""
-    client = Speaker(address)
+    client = RawClient(address)
     client.call("FindCoordinator", 1, key="open", key_type=1)
     deadline = time.monotonic() + WAIT_S
     transaction = {"transactional_id": "open", "transaction_timeout_ms": 600_000}

@@ -1,8 +1,6 @@
 """Delay topics with restores, mirrors, quotas and streams groups."""
 
 import os
-import socket
-import struct
 import subprocess
 from contextlib import closing
 from pathlib import Path
@@ -10,7 +8,7 @@ from pathlib import Path
 from delayed import TARGET, WEEK_MS, Reader, await_waiting, create, now_ms, pair, produce, record
 
 from harness import admin_requests
-from harness.speaker import Speaker
+from harness.raw_client import RawClient, streams_join_fields
 from harness.stores import must
 from harness.waiting import LIMIT_S, until
 from harness.web import Site
@@ -109,25 +107,17 @@ def test_default_quotas_do_not_throttle_deliveries(site: Site) -> None:
 
 def test_a_streams_group_cannot_declare_a_target(site: Site) -> None:
     """The broker creates the changelog with the settings that a member declares in StreamsGroupHeartbeat."""
-    def text(value: str) -> bytes:
-        return bytes([len(value) + 1]) + value.encode()
-
-    def heartbeat() -> bytes:
-        changelog = text("app-log") + struct.pack(">ih", 0, 0) + b"\2" + text(TARGET) + text("orders") + b"\0\0"
-        subtopology = text("0") + b"\2" + text("input") + b"\1\2" + changelog + b"\1\1\1\0"
-        topology = b"\1" + struct.pack(">i", 0) + b"\2" + subtopology + b"\0"
-        body = (text("app") + text("member") + struct.pack(">ii", 0, 0) + b"\0\0" + struct.pack(">i", 30_000) + topology
-                + b"\1\1\1" + text("process") + b"\xff\1\0\0\0\0")
-        request = struct.pack(">hhihb", 88, 0, 1, -1, 0) + body
-        host, port = site.bootstrap.split(":")
-        with socket.create_connection((host, int(port)), LIMIT_S) as link, link.makefile("rb") as response:
-            link.sendall(struct.pack(">i", len(request)) + request)
-            return response.read(int.from_bytes(response.read(4), "big"))
+    def heartbeat() -> str:
+        changelog = {"name": "app-log", "partitions": 0, "replication_factor": 0,
+                     "topic_configs": [{"key": TARGET, "value": "orders"}]}
+        fields = streams_join_fields("process", "input", 30_000, [changelog])
+        return str(RawClient(site.bootstrap).call("StreamsGroupHeartbeat", 0, group_id="app", member_id="member",
+                                                  member_epoch=0, instance_id=None, rack_id=None, **fields))
 
     create(site, "orders")
     create(site, "input")
     site.ottla("configs", "set", "--group", "app", "streams.initial.rebalance.delay.ms=0")
-    speaker = Speaker(site.bootstrap)
-    until("the coordinator", lambda: not speaker.call("FindCoordinator", 0, key="app")["error_code"])
-    until("the topic is rejected", heartbeat, lambda response: b"cannot have ottla.delay.target" in response)
+    client = RawClient(site.bootstrap)
+    until("the coordinator", lambda: not client.call("FindCoordinator", 0, key="app")["error_code"])
+    until("the topic is rejected", heartbeat, lambda response: "cannot have ottla.delay.target" in response)
     assert "app-log" not in admin_requests.partitions(site.bootstrap)

@@ -8,7 +8,7 @@ from confluent_kafka import KafkaError, KafkaException, ShareConsumer
 from delayed import TARGET, WEEK_MS, Reader, await_waiting, create, error_of, now_ms, overview, pair, produce, record
 
 from harness import admin_requests
-from harness.speaker import Speaker
+from harness.raw_client import RawClient
 from harness.waiting import until
 from harness.web import Site
 
@@ -30,7 +30,7 @@ def replace_settings(site: Site, settings: dict[str, str]) -> None:
     """AlterConfigs, which removes the settings that it does not name."""
     configs = [{"name": name, "value": value} for name, value in settings.items()]
     resources = [{"resource_type": 2, "resource_name": "later", "configs": configs}]
-    (result,) = Speaker(site.bootstrap).call("AlterConfigs", 0, resources=resources, validate_only=False)["responses"]
+    (result,) = RawClient(site.bootstrap).call("AlterConfigs", 0, resources=resources, validate_only=False)["responses"]
     assert not result["error_code"], result
 
 

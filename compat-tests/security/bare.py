@@ -8,56 +8,36 @@ import hashlib
 import hmac
 import socket
 import ssl
-import struct
 from collections.abc import Callable
 from pathlib import Path
 
+from harness.raw_client import RawClient
+
 LIMIT_S = 60
-SASL_HANDSHAKE, SASL_AUTHENTICATE, CREATE_TOKEN = 17, 36, 38
 
 
 class Refused(Exception):
     """The broker has refused a login."""
 
 
-class Connection:
-    """One request at a time."""
-
-    def __init__(self, stream: socket.socket) -> None:
-        self.stream = stream
-
-    def call(self, key: int, version: int, body: bytes) -> bytes:
-        """The body of the answer."""
-        frame = struct.pack(">hhih", key, version, 1, -1) + body
-        self.stream.sendall(struct.pack(">i", len(frame)) + frame)
-        return self._read(struct.unpack(">i", self._read(4))[0])[4:]
-
-    def _read(self, count: int) -> bytes:
-        read = b""
-        while len(read) < count:
-            more = self.stream.recv(count - len(read))
-            if not more:
-                raise ConnectionResetError
-            read += more
-        return read
+class Connection(RawClient):
+    """Raises `Refused` if a step of a login fails."""
 
     def begin(self, mechanism: str) -> None:
         """Chooses a mechanism."""
-        if self.call(SASL_HANDSHAKE, 1, struct.pack(">h", len(mechanism)) + mechanism.encode())[:2] != b"\0\0":
+        if self.call("SaslHandshake", 1, mechanism=mechanism)["error_code"]:
             raise Refused
 
     def token(self, text: str) -> str:
         """One step of a login."""
-        answer = self.call(SASL_AUTHENTICATE, 0, struct.pack(">i", len(text.encode())) + text.encode())
-        if answer[:2] != b"\0\0":
+        response = self.call("SaslAuthenticate", 0, auth_bytes=text)
+        if response["error_code"]:
             raise Refused
-        return answer[4 + max(0, struct.unpack(">h", answer[2:4])[0]) + 4:].decode()
+        return str(response["auth_bytes"].decode())
 
     def principal(self) -> str:
         """The name of this client."""
-        answer = self.call(CREATE_TOKEN, 1, struct.pack(">iq", 0, -1))
-        name = answer[4 + struct.unpack(">h", answer[2:4])[0]:]
-        return name[2:2 + struct.unpack(">h", name[:2])[0]].decode()
+        return str(self.call("CreateDelegationToken", 1, renewers=[], max_lifetime_ms=-1)["principal_name"])
 
 
 Login = Callable[[Connection], None]
@@ -108,8 +88,7 @@ def admitted_as(port: int, context: ssl.SSLContext | None = None, login: Login |
     """The principal of a client at this port of 127.0.0.1; None if the client is refused."""
     with socket.create_connection(("127.0.0.1", port), LIMIT_S) as stream:
         try:
-            with context.wrap_socket(stream) if context else stream as opened:
-                connection = Connection(opened)
+            with context.wrap_socket(stream) if context else stream as opened, Connection(opened) as connection:
                 if login:
                     login(connection)
                 return connection.principal()

@@ -3,7 +3,6 @@
 Invariant: a look is repeated until the cluster answers it, so it may be taken while nodes fail.
 """
 
-import struct
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import Future
 from typing import Any, NamedTuple, TypeVar
@@ -13,7 +12,7 @@ from confluent_kafka import OFFSET_BEGINNING, OFFSET_STORED, Consumer, KafkaErro
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions, NewTopic
 
 from harness.broker import Broker
-from harness.speaker import Speaker, encode
+from harness.raw_client import RawClient
 from harness.waiting import LIMIT_S, until
 
 T = TypeVar("T")
@@ -136,15 +135,15 @@ class Side:
         """The values of the committed records."""
         return [(record.value or b"").decode() for record in self.read(topic)]
 
-    def speaker(self, address: str | None = None) -> Speaker:
+    def connect(self, address: str | None = None) -> RawClient:
         """A connection to this address, or to a node that runs."""
-        speaker = Speaker(address or next(node.bootstrap for node in self.nodes if node.alive()))
+        client = RawClient(address or next(node.bootstrap for node in self.nodes if node.alive()))
         user = self.settings.get("sasl.username")
-        return speaker.log_in(user, self.settings["sasl.password"]) if user else speaker
+        return client.authenticate(user, self.settings["sasl.password"]) if user else client
 
     def topics(self) -> set[str]:
         """The names of all that are not internal."""
-        found = self.speaker().call("Metadata", 4, topics=None, allow_auto_topic_creation=False)["topics"]
+        found = self.connect().call("Metadata", 4, topics=None, allow_auto_topic_creation=False)["topics"]
         return {topic["name"] for topic in found if not topic["is_internal"]}
 
     def layout(self, topic: str) -> list[Any]:
@@ -170,7 +169,7 @@ class Side:
                 # With this log start offset, Ottla also sends the batches without records.
                 asked = {"partition": partition, "fetch_offset": offset, "log_start_offset": -2,
                          "partition_max_bytes": 1 << 20}
-                answer = self.speaker(of["address"]).call(
+                answer = self.connect(of["address"]).call(
                     "Fetch", 5, replica_id=-1, max_wait_ms=0, min_bytes=0, max_bytes=1 << 20, isolation_level=0,
                     topics=[{"topic": topic, "partitions": [asked]}])
                 if not (more := list(split(_sound(answer["responses"][0]["partitions"][0])["records"]))):
@@ -184,7 +183,7 @@ class Side:
         """Sends a batch as it is, once. Returns the error code and the offset."""
         data = [{"name": topic, "partition_data": [{"index": partition, "records": batch}]}]
         self.ends(topic)
-        answer = self.speaker(self.layout(topic)[partition]["address"]).call(
+        answer = self.connect(self.layout(topic)[partition]["address"]).call(
             "Produce", 7, transactional_id=None, acks=-1, timeout_ms=LIMIT_S * 1000, topic_data=data)
         (answer,) = answer["responses"][0]["partition_responses"]
         return answer["error_code"], answer["base_offset"]
@@ -212,18 +211,12 @@ class Side:
     def configs(self, name: str, kind: int = 2) -> dict[str, str | None]:
         """The settings of a topic, or of another kind of resource. Empty if the request is refused."""
         asked = {"resource_type": kind, "resource_name": name, "configuration_keys": None}
-        (result,) = self.speaker().call("DescribeConfigs", 1, resources=[asked], include_synonyms=False)["results"]
+        (result,) = self.connect().call("DescribeConfigs", 1, resources=[asked], include_synonyms=False)["results"]
         return {entry["name"]: entry["value"] for entry in result["configs"]}
 
     def reassign(self, topic: str, partition: int, replicas: list[int]) -> None:
         """Gives a partition these replicas, and waits until they are in sync."""
-        # AlterPartitionReassignments has tagged fields in every version, which a `Speaker` cannot write.
-        request = (struct.pack(">hhihBiBB", 45, 0, 1, -1, 0, LIMIT_S * 1000, 2, len(topic) + 1) + topic.encode()
-                   + struct.pack(f">BiB{len(replicas)}i3x", 2, partition, len(replicas) + 1, *replicas))
-        stream = self.speaker().stream
-        stream.write(encode("bytes", request))
-        stream.flush()
-        stream.read(int.from_bytes(stream.read(4), "big"))
+        self.connect().reassign(topic, {partition: replicas}, LIMIT_S * 1000)
         until(f"{topic}-{partition} on {replicas}", lambda: (now := self.layout(topic)[partition])[
             "replica_nodes"] == replicas and sorted(now["isr_nodes"]) == sorted(replicas))
 
@@ -247,7 +240,7 @@ class Side:
         leader.start()
 
     def _layout(self, topic: str) -> list[Any]:
-        answer = self.speaker().call("Metadata", 7, topics=[{"name": topic}], allow_auto_topic_creation=False)
+        answer = self.connect().call("Metadata", 7, topics=[{"name": topic}], allow_auto_topic_creation=False)
         brokers = {it["node_id"]: f"{it['host']}:{it['port']}" for it in answer["brokers"]}
         partitions = sorted(_sound(answer["topics"][0])["partitions"], key=lambda it: it["partition_index"])
         if not partitions or any(it["leader_id"] not in brokers for it in partitions):
@@ -256,12 +249,12 @@ class Side:
 
     def _offset(self, topic: str, of: Any, time: int) -> int:
         asked = [{"name": topic, "partitions": [{"partition_index": of["partition_index"], "timestamp": time}]}]
-        answer = self.speaker(of["address"]).call("ListOffsets", 1, replica_id=-1, topics=asked)
+        answer = self.connect(of["address"]).call("ListOffsets", 1, replica_id=-1, topics=asked)
         return _sound(answer["topics"][0]["partitions"][0])["offset"]
 
-    def _coordinator(self, group: str) -> Speaker:
-        found = _sound(self.speaker().call("FindCoordinator", 1, key=group, key_type=0))
-        return self.speaker(f"{found['host']}:{found['port']}")
+    def _coordinator(self, group: str) -> RawClient:
+        found = _sound(self.connect().call("FindCoordinator", 1, key=group, key_type=0))
+        return self.connect(f"{found['host']}:{found['port']}")
 
 
 def send(producer: Producer, topic: str, values: Iterable[str | bytes | None], partition: int = 0,

@@ -116,7 +116,7 @@ def test_certificates_change(work: Path) -> None:
     theirs = site(work / "source", tls=True)
     with stage(work, theirs) as (source, target, mirror):
         mirror.lines += NO_ACLS
-        # Without a `Speaker`, which has no TLS.
+        # Without a `RawClient`, which has no TLS.
         theirs.ottla("topics", "create", "orders")
         mirror.start()
         _renew(theirs)

@@ -15,7 +15,7 @@ from mirror import site, stage
 from proxy import API_VERSIONS, Proxy, Request
 
 from harness import toolchain
-from harness.speaker import encode
+from harness.raw_client import encode
 from harness.waiting import LIMIT_S
 
 HERE = Path(__file__).parent / "iam"

@@ -30,7 +30,7 @@ def isolated_broker(work: Path, replicas: list[int], quiet_ms: int = 200) -> Ite
             mirror.start()
             mirror.await_level("orders")
             proxy.hold(lambda _: True)
-            until("broker 1 to be fenced", lambda: len(side.speaker().call("Metadata", 1, topics=[])["brokers"]) == 1)
+            until("broker 1 to be fenced", lambda: len(side.connect().call("Metadata", 1, topics=[])["brokers"]) == 1)
             yield mirror
 
 

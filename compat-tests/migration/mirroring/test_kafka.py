@@ -168,10 +168,10 @@ def unclean_election(mirror: Mirror) -> None:
 
 def _elect(source: Side, topic: str, kind: int, leader: int) -> None:
     def is_elected() -> bool:
-        speaker = source.speaker()
-        speaker.call("ElectLeaders", 1, election_type=kind, topic_partitions=[{"topic": topic, "partitions": [0]}],
-                     timeout_ms=LIMIT_S * 1000)
-        told = speaker.call("Metadata", 4, topics=[{"name": topic}], allow_auto_topic_creation=False)["topics"][0]
+        client = source.connect()
+        client.call("ElectLeaders", 1, election_type=kind, topic_partitions=[{"topic": topic, "partitions": [0]}],
+                    timeout_ms=LIMIT_S * 1000)
+        told = client.call("Metadata", 4, topics=[{"name": topic}], allow_auto_topic_creation=False)["topics"][0]
         return any((it["partition_index"], it["leader_id"]) == (0, leader) for it in told["partitions"])
 
     until(f"the election of broker {leader}", is_elected)

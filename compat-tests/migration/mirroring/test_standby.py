@@ -86,7 +86,7 @@ def test_copies_are_tiered(work: Path) -> None:
         until("the uploads", lambda: tiered.local_starts(ours.bootstrap, "orders") == [100])
         mirror.await_same("orders")
         asked = [{"name": "orders", "partitions": [{"partition_index": 0, "offset": 90}]}]
-        leader = target.speaker(target.leader("orders").bootstrap)
+        leader = target.connect(target.leader("orders").bootstrap)
         denied = leader.call("DeleteRecords", 1, topics=asked, timeout_ms=1000)
         assert denied["topics"][0]["partitions"][0]["error_code"] and target.ends("orders", EARLIEST) == [20]
         source.delete_before("orders", 50)

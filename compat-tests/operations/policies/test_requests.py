@@ -1,7 +1,6 @@
 """Every Kafka request that creates, changes or deletes a topic obeys the policies."""
 
 import json
-import socket
 import struct
 from pathlib import Path
 
@@ -12,7 +11,7 @@ from governed import DAY_MS, SETTING, Futures, accepted, create, enforce, output
 
 from harness import admin_requests
 from harness.operated import OperatedCluster, produce, rejected
-from harness.speaker import Speaker
+from harness.raw_client import RawClient
 from harness.waiting import LIMIT_S, until
 from harness.web import Site
 
@@ -179,14 +178,14 @@ def replicas_of(site: Site, topic: str) -> list[int]:
 
 def auto_create(address: str, topic: str) -> int:
     """The error code for a topic in a Metadata response."""
-    response = Speaker(address).call("Metadata", 5, topics=[{"name": topic}], allow_auto_topic_creation=True)
+    response = RawClient(address).call("Metadata", 5, topics=[{"name": topic}], allow_auto_topic_creation=True)
     return response["topics"][0]["error_code"]
 
 
 def delete_records(site: Site, topic: str) -> tuple[int, int]:
     """Deletes five records from partition 0. Returns the error code and the low watermark."""
     wanted = [{"name": topic, "partitions": [{"partition_index": 0, "offset": 5}]}]
-    response = Speaker(site.bootstrap).call("DeleteRecords", 1, topics=wanted, timeout_ms=admin_requests.TIMEOUT_MS)
+    response = RawClient(site.bootstrap).call("DeleteRecords", 1, topics=wanted, timeout_ms=admin_requests.TIMEOUT_MS)
     (partition,) = response["topics"][0]["partitions"]
     return partition["error_code"], partition["low_watermark"]
 
@@ -196,8 +195,7 @@ def delete_by_id(site: Site, topic: str) -> int:
     found = site.admin().describe_topics(TopicCollection([topic]))[topic].result(LIMIT_S).topic_id
     halves = (found.get_most_significant_bits(), found.get_least_significant_bits())
     topic_id = struct.pack(">QQ", *(half % 2**64 for half in halves))
-    request = struct.pack(">hhihx", 20, 6, 1, 0) + b"\2\0" + topic_id + struct.pack(">xix", admin_requests.TIMEOUT_MS)
-    with socket.create_connection((site.node().host, site.node().port), LIMIT_S) as link, link.makefile("rb") as stream:
-        link.sendall(struct.pack(">i", len(request)) + request)
-        response = stream.read(struct.unpack(">i", stream.read(4))[0])
-    return struct.unpack_from(">h", response.split(topic_id, 1)[1])[0]
+    (result,) = RawClient(site.node().bootstrap).call("DeleteTopics", 6, topics=[{"name": None, "topic_id": topic_id}],
+                                                      timeout_ms=admin_requests.TIMEOUT_MS)["responses"]
+    assert result["topic_id"] == topic_id
+    return int(result["error_code"])

@@ -2,12 +2,11 @@
 
 import base64
 import json
-import socket
-import struct
 import time
 from pathlib import Path
 
-from harness.waiting import LIMIT_S, until
+from harness.raw_client import RawClient
+from harness.waiting import until
 from harness.web import Site, Web
 
 SETTINGS = {"ottla.sasl.oauthbearer.groups.claim": "realm_access.roles", "delegation.token.secret.key": "secret",
@@ -23,40 +22,27 @@ def token(user: str, groups: object) -> str:
     return "".join(base64.urlsafe_b64encode(json.dumps(part).encode()).rstrip(b"=").decode() + "." for part in parts)
 
 
-class Session:
+class Session(RawClient):
     """One connection to one node, so that no client library chooses another. Each call returns its error code."""
-
-    def __init__(self, address: str) -> None:
-        host, port = address.rsplit(":", 1)
-        with socket.create_connection((host, int(port)), LIMIT_S) as connection:
-            self.stream = connection.makefile("rwb")
 
     def log_in(self, user: str, *groups: str) -> int:
         """SaslHandshake and SaslAuthenticate; also on a connection that has logged in."""
         # A broker refuses a second login soon after the first.
-        until("the handshake", lambda: self._call(17, 1, _string("OAUTHBEARER"))[:2] == b"\0\0")
-        message = f"n,,\x01auth=Bearer {token(user, groups)}\x01\x01".encode()
-        return int.from_bytes(self._call(36, 1, struct.pack(">i", len(message)) + message)[:2], "big")
+        until("the handshake", lambda: not self.call("SaslHandshake", 1, mechanism="OAUTHBEARER")["error_code"])
+        message = f"n,,\x01auth=Bearer {token(user, groups)}\x01\x01"
+        return int(self.call("SaslAuthenticate", 1, auth_bytes=message)["error_code"])
 
-    def create_topic(self, name: str) -> int:
+    def try_create(self, name: str) -> int:
         """CreateTopics, with one partition on each node."""
-        body = struct.pack(">i", 1) + _string(name) + struct.pack(">ihiii?", 3, 1, 0, 0, 30_000, False)
-        return int.from_bytes(self._call(19, 2, body)[10 + len(name):][:2], "big")
+        wanted = {"name": name, "num_partitions": 3, "replication_factor": 1, "assignments": [], "configs": []}
+        response = self.call("CreateTopics", 2, topics=[wanted], timeout_ms=30_000, validate_only=False)
+        return int(response["topics"][0]["error_code"])
 
     def create_token(self, owner: str) -> int:
         """CreateDelegationToken."""
-        names = b"".join(bytes([len(part) + 1]) + part.encode() for part in owner.split(":"))
-        return int.from_bytes(self._call(38, 3, b"\0" + names + struct.pack(">bqb", 1, -1, 0))[1:3], "big")
-
-    def _call(self, key: int, version: int, body: bytes) -> bytes:
-        request = struct.pack(">hhi", key, version, 1) + _string("claims") + body
-        self.stream.write(struct.pack(">i", len(request)) + request)
-        self.stream.flush()
-        return self.stream.read(int.from_bytes(self.stream.read(4), "big"))[4:]
-
-
-def _string(text: str) -> bytes:
-    return struct.pack(">h", len(text)) + text.encode()
+        kind, name = owner.split(":")
+        return int(self.call("CreateDelegationToken", 3, owner_principal_type=kind, owner_principal_name=name,
+                             renewers=[], max_lifetime_ms=-1)["error_code"])
 
 
 def test_groups_of_tokens(work: Path) -> None:
@@ -71,8 +57,8 @@ def test_groups_of_tokens(work: Path) -> None:
             console = site.web("console", number)
             until("the role on every node", lambda: b"Group:sales" in console.get("/roles").body)
             # At least two of the nodes forward to the controller.
-            assert session.create_topic(f"shop-{number}") == TOPIC_DENIED
-            assert (session.log_in("alice", "other", "sales"), session.create_topic(f"shop-{number}")) == (0, 0)
+            assert session.try_create(f"shop-{number}") == TOPIC_DENIED
+            assert (session.log_in("alice", "other", "sales"), session.try_create(f"shop-{number}")) == (0, 0)
         _through_the_proxy(site)
         for user, groups, owner, expected in (
             ("alice", ["sales"], "User:alice", 0),

@@ -7,7 +7,7 @@ from pathlib import Path
 from confluent_kafka import admin
 from tenants import MIB, SMALL_NODE, create, statuses, within_limit, write
 
-from harness.speaker import Speaker
+from harness.raw_client import RawClient
 from harness.waiting import LIMIT_S, until
 from harness.web import Site
 
@@ -18,7 +18,7 @@ def create_groups(site: Site, count: int) -> None:
     write(site, "t", [b"v"] * 7)
 
     def commit_all(numbers: range) -> None:
-        clients = [Speaker(node.bootstrap) for node in site.nodes]
+        clients = [RawClient(node.bootstrap) for node in site.nodes]
         clients[0].call("FindCoordinator", 0, key="g")
 
         def is_committed(number: int) -> bool:

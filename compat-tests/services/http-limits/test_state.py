@@ -11,7 +11,7 @@ from typing import Any
 from confluent_kafka import admin
 from tenants import MIB, SMALL_NODE, within_limit
 
-from harness.speaker import Speaker
+from harness.raw_client import RawClient
 from harness.stores import run
 from harness.teller import crc32c
 from harness.waiting import LIMIT_S, until
@@ -21,8 +21,8 @@ POLICY_VIOLATION = 44
 PARTITIONS = 200
 
 
-def login(site: Site, user: str = "admin") -> Speaker:
-    return Speaker(site.bootstrap).log_in(user, password(user))
+def login(site: Site, user: str = "admin") -> RawClient:
+    return RawClient(site.bootstrap).authenticate(user, password(user))
 
 
 def create_wide_topic(site: Site) -> None:
@@ -47,7 +47,7 @@ def batch(producer_id: int, sequence: int) -> bytes:
     return struct.pack(">qiibI", 0, len(body) + 9, -1, 2, crc32c(body)) + body
 
 
-def produce(client: Speaker, producer_id: int, sequence: int = 0) -> list[Any]:
+def produce(client: RawClient, producer_id: int, sequence: int = 0) -> list[Any]:
     records = batch(producer_id, sequence)
     data = [{"name": "t", "partition_data": [{"index": index, "records": records} for index in range(PARTITIONS)]}]
     answer = client.call("Produce", 8, transactional_id=None, acks=1, timeout_ms=30_000, topic_data=data)
@@ -58,20 +58,20 @@ def codes_of(results: list[Any]) -> set[int]:
     return {it["error_code"] for it in results}
 
 
-def commit(client: Speaker, group: str, partitions: range, metadata: str = "") -> list[Any]:
+def commit(client: RawClient, group: str, partitions: range, metadata: str = "") -> list[Any]:
     offsets = [{"partition_index": at, "committed_offset": 1, "committed_metadata": metadata} for at in partitions]
     answer = client.call("OffsetCommit", 5, group_id=group, generation_id_or_member_epoch=-1, member_id="",
                          topics=[{"name": "t", "partitions": offsets}])
     return list(answer["topics"][0]["partitions"])
 
 
-def join(client: Speaker, group: str, version: int = 4, metadata: bytes = b"") -> int:
+def join(client: RawClient, group: str, version: int = 4, metadata: bytes = b"") -> int:
     answer = client.call("JoinGroup", version, group_id=group, session_timeout_ms=600_000, rebalance_timeout_ms=600_000,
                          member_id="", protocol_type="p", protocols=[{"name": "p", "metadata": metadata}])
     return int(answer["error_code"])
 
 
-def begin(client: Speaker, name: str) -> int:
+def begin(client: RawClient, name: str) -> int:
     client.call("FindCoordinator", 1, key=name, key_type=1)
     return int(client.call("InitProducerId", 1, transactional_id=name, transaction_timeout_ms=1000)["error_code"])
 
@@ -151,6 +151,7 @@ def test_acls_are_limited(tmp_path: Path) -> None:
         assert last > 25
         assert "ottla.memory.bytes" in create(last)[0]["error_message"]
         assert codes_of(create(1)) == {0}
+
 
 def test_existing_offsets_cannot_fill_the_node_with_metadata(tmp_path: Path) -> None:
     too_large, every = 12, range(PARTITIONS)

@@ -2,16 +2,16 @@
 
 import base64
 import json
-import socket
-import struct
 import uuid
 from pathlib import Path
+from typing import Any
 
 from common import TOPIC, Body, Registry, avro, check_each, compact, consume, guid, produce, restart, same, using
 from confluent_kafka import KafkaError
 
 from harness import load
 from harness.gauges import metrics
+from harness.raw_client import RawClient
 from harness.report import Report
 from harness.waiting import LIMIT_S, until
 from harness.web import Site
@@ -201,31 +201,23 @@ def topic_that_forgets(web: Registry) -> None:
     same(web.add("s", A), 1)
 
 
-def group_request(site: Site, api: int, api_version: int, body: bytes) -> tuple[int, bytes]:
-    """Sends a request about the group `schema-registry`; the error code, and what follows it."""
-    frame = struct.pack(">hhih", api, api_version, 1, -1) + text("schema-registry") + body
-    with socket.create_connection((site.node().host, site.node().port), LIMIT_S) as connection:
-        connection.sendall(struct.pack(">i", len(frame)) + frame)
-        stream = connection.makefile("rb")
-        answer = stream.read(int.from_bytes(stream.read(4)))
-    return int.from_bytes(answer[8:10]), answer[10:]
+def group_request(site: Site, api: str, version: int, **fields: Any) -> Any:
+    """Sends a request about the group `schema-registry`."""
+    with RawClient(site.node().bootstrap) as client:
+        return client.call(api, version, group_id="schema-registry", **fields)
 
 
-def text(value: str) -> bytes:
-    """A string of Kafka's protocol."""
-    return struct.pack(">h", len(value)) + value.encode()
-
-
-def join(site: Site) -> bytes | None:
-    """Joins the group as Confluent's registry does; the id of the member, as a string of the protocol."""
-    group_request(site, 10, 1, b"\0")
-    error, rest = group_request(site, 11, 2, struct.pack(">ii", 300_000, 300_000) + text("") + text("sr")
-                                + struct.pack(">i", 1) + text("v0") + struct.pack(">i", 0))
-    if error:
+def join(site: Site) -> str | None:
+    """Joins the group as Confluent's registry does. Returns the member ID."""
+    group_request(site, "FindCoordinator", 1, key="schema-registry", key_type=0)
+    joined = group_request(site, "JoinGroup", 2, session_timeout_ms=300_000, rebalance_timeout_ms=300_000, member_id="",
+                           protocol_type="sr", protocols=[{"name": "v0", "metadata": b""}])
+    if joined["error_code"]:
         return None
-    generation, leader = rest[:4], rest[4 + len(text("v0")):]
-    member = leader[:2 + int.from_bytes(leader[:2])]
-    same(group_request(site, 14, 1, generation + member + struct.pack(">i", 0))[0], 0)
+    member = str(joined["leader"])
+    synced = group_request(site, "SyncGroup", 1, generation_id=joined["generation_id"], member_id=member,
+                           assignments=[])
+    same(synced["error_code"], 0)
     return member
 
 
@@ -241,7 +233,7 @@ def another_owner(web: Registry) -> None:
     web.expect({"/schemas/ids/2": B})
     restart(web)
     web.offer("s", C).refused(42205, "schema-registry")
-    until("the member leaves", lambda: group_request(web.site, 13, 1, member)[0] == 0)
+    until("the member leaves", lambda: group_request(web.site, "LeaveGroup", 1, member_id=member)["error_code"] == 0)
     same(web.add("s", C), 3)
 
 

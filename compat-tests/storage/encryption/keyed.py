@@ -13,7 +13,7 @@ from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 
 from harness import load
 from harness.broker import Broker, Target
-from harness.speaker import Speaker
+from harness.raw_client import RawClient
 from harness.teller import crc32c
 from harness.waiting import LIMIT_S, until
 
@@ -122,8 +122,8 @@ def read(bootstrap: str, topic: str) -> list[Record]:
 def fetch(broker: Broker, topic: str, offset: int = 0) -> tuple[int, bytes]:
     """The error code and the bytes of one fetch from partition 0."""
     place = {"partition": 0, "fetch_offset": offset, "partition_max_bytes": 1 << 20}
-    answer = Speaker(broker.bootstrap).call("Fetch", 4, replica_id=-1, max_wait_ms=0, min_bytes=0, max_bytes=1 << 20,
-                                            isolation_level=0, topics=[{"topic": topic, "partitions": [place]}])
+    answer = RawClient(broker.bootstrap).call("Fetch", 4, replica_id=-1, max_wait_ms=0, min_bytes=0, max_bytes=1 << 20,
+                                              isolation_level=0, topics=[{"topic": topic, "partitions": [place]}])
     (found,) = answer["responses"][0]["partitions"]
     return found["error_code"], found["records"] or b""
 
@@ -132,8 +132,8 @@ def append(broker: Broker, topic: str, batch: bytes, acks: int = -1) -> int:
     """Produces a batch to partition 0, once the broker leads it. Returns the error code."""
     def answer() -> list[int] | None:
         data = [{"name": topic, "partition_data": [{"index": 0, "records": batch}]}]
-        answered = Speaker(broker.bootstrap).call("Produce", 3, transactional_id=None, acks=acks, timeout_ms=30_000,
-                                                  topic_data=data)
+        answered = RawClient(broker.bootstrap).call("Produce", 3, transactional_id=None, acks=acks, timeout_ms=30_000,
+                                                    topic_data=data)
         code = answered["responses"][0]["partition_responses"][0]["error_code"]
         return None if code in (3, 6) else [code]
 

@@ -15,8 +15,8 @@ from bench import wire
 from harness import load
 from harness.broker import Broker
 from harness.cluster import Cluster
+from harness.raw_client import RawClient
 from harness.sick_disk import flip_bits
-from harness.speaker import Speaker
 from harness.waiting import LIMIT_S, until
 
 CORRUPT_MESSAGE = 2
@@ -27,9 +27,8 @@ COMPACTED = {"cleanup.policy": "compact", "segment.ms": "50", "min.cleanable.dir
 
 def has_offsets(address: str, group: str) -> bool:
     """True once this node answers for the group, which must then have an offset."""
-    speaker = Speaker(address)
-    with speaker.stream:
-        response = speaker.call("OffsetFetch", 2, group_id=group, topics=None)
+    with RawClient(address) as connection:
+        response = connection.call("OffsetFetch", 2, group_id=group, topics=None)
     assert response["error_code"] or response["topics"], "the group has lost its offset"
     return not response["error_code"]
 
@@ -188,14 +187,14 @@ def test_log_features(work: Path) -> None:
         transaction([(key, b"aborted" + value) for key, value in numbered(secret, 20)], commits=False)
         transaction(newer)
         until("compaction", is_compacted)
-        speaker = Speaker(broker.bootstrap)
+        connection = RawClient(broker.bootstrap)
 
         def homes() -> list[str]:
-            results = speaker.call("DescribeLogDirs", 1, topics=[{"topic": "t", "partitions": [0]}])["results"]
+            results = connection.call("DescribeLogDirs", 1, topics=[{"topic": "t", "partitions": [0]}])["results"]
             return [it["log_dir"] for it in results if any(topic["partitions"] for topic in it["topics"])]
 
         (target,) = set(map(str, disks)) - set(homes())
-        speaker.call("AlterReplicaLogDirs", 1, dirs=[{"path": target, "topics": [{"name": "t", "partitions": [0]}]}])
+        connection.call("AlterReplicaLogDirs", 1, dirs=[{"path": target, "topics": [{"name": "t", "partitions": [0]}]}])
         until("the move", lambda: homes() == [target])
         broker.kill()
         broker.start()

@@ -2,8 +2,6 @@
 
 import json
 import os
-import socket
-import struct
 import subprocess
 from collections.abc import Iterable
 from pathlib import Path
@@ -13,9 +11,9 @@ from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import (AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic,
                                    ResourceType)
 
+from harness.raw_client import RawClient
 from harness.reading import to_the_end
 from harness.seed import SEEDED
-from harness.speaker import Speaker
 from harness.waiting import LIMIT_S, until
 
 # The record key that is erased, and what each of its values holds. Every other value holds KEPT.
@@ -108,22 +106,17 @@ class Site:
         partitions = self.admin.list_topics(timeout=LIMIT_S).topics[topic].partitions
         return [partitions[index] for index in sorted(partitions)]
 
-    def call(self, key: int, version: int, body: bytes) -> bytes:
-        """A request of a flexible version to the first node. Returns the answer from its throttle time on."""
-        host, port = self.bootstrap.split(",")[0].split(":")
-        request = struct.pack(">hhihx", key, version, 1, 0) + body
-        with socket.create_connection((host, int(port)), LIMIT_S) as link, link.makefile("rb") as answer:
-            link.sendall(struct.pack(">i", len(request)) + request)
-            return answer.read(struct.unpack(">i", answer.read(4))[0])[5:]
+    def connect(self) -> RawClient:
+        """A connection to the first node."""
+        return RawClient(self.bootstrap.split(",")[0], LIMIT_S)
 
     def reassign(self, topic: str, replicas: list[int], partition: int = 0) -> None:
         """Gives a partition these replicas, and has the first one lead."""
-        one = struct.pack(f">BiB{len(replicas)}i3x", 2, partition, len(replicas) + 1, *replicas)
-        self.call(45, 0, struct.pack(">iBB", 60_000, 2, len(topic) + 1) + topic.encode() + one)
+        self.connect().reassign(topic, {partition: replicas})
 
         def is_led() -> bool:
-            Speaker(self.bootstrap.split(",")[0]).call("ElectLeaders", 1, election_type=0, timeout_ms=60_000,
-                                                       topic_partitions=[{"topic": topic, "partitions": [partition]}])
+            self.connect().call("ElectLeaders", 1, election_type=0, timeout_ms=60_000,
+                                topic_partitions=[{"topic": topic, "partitions": [partition]}])
             found = self.partitions(topic)[partition]
             return bool(found.replicas == replicas and found.leader == replicas[0])
 
@@ -131,9 +124,9 @@ class Site:
 
     def local_start(self, topic: str) -> int:
         """Where the first node's disk has the first record of partition 0."""
-        head = struct.pack(">ibBB", -2, 0, 2, len(topic) + 1) + topic.encode()
-        answer = self.call(2, 8, head + struct.pack(">Biiq3x", 2, 0, -1, -4))
-        return int(struct.unpack_from(">hqq", answer, 11 + len(topic))[2])
+        wanted = [{"name": topic, "partitions": [{"partition_index": 0, "current_leader_epoch": -1, "timestamp": -4}]}]
+        response = self.connect().call("ListOffsets", 8, replica_id=-2, isolation_level=0, topics=wanted)
+        return int(response["topics"][0]["partitions"][0]["offset"])
 
     def producer(self, **settings: Any) -> Producer:
         own = {name.replace("_", "."): value for name, value in settings.items()}

@@ -7,7 +7,7 @@ from confluent_kafka.admin import AclBinding, AclOperation, AclPermissionType, R
 from rig import KEPT, KEY, PLANTED, QUIET, Site, holders, ottla, root_key, send, without_key
 
 from harness.broker import Broker, Target
-from harness.speaker import Speaker
+from harness.raw_client import RawClient
 from harness.waiting import LIMIT_S, until
 
 
@@ -104,8 +104,8 @@ def test_moving_between_directories(work: Path) -> None:
         kept = without_key(site.read("t"))
         old, new = (old, new) if holders(PLANTED, old) else (new, old)
         site.configure("1", "replica.alter.log.dirs.io.max.bytes.per.second", "1000", ResourceType.BROKER)
-        Speaker(broker.bootstrap).call("AlterReplicaLogDirs", 1,
-                                       dirs=[{"path": str(new), "topics": [{"name": "t", "partitions": [0]}]}])
+        RawClient(broker.bootstrap).call("AlterReplicaLogDirs", 1,
+                                         dirs=[{"path": str(new), "topics": [{"name": "t", "partitions": [0]}]}])
         until("the copy has begun", lambda: holders(PLANTED, new))
         site.erase("t", "--timeout", 2, code=3)
         assert site.read("t") == kept

@@ -10,7 +10,7 @@ from confluent_kafka import Producer
 
 from storage.erasure.rig import KEY, QUIET, Site, ottla
 from harness.broker import Broker, Target
-from harness.speaker import Speaker
+from harness.raw_client import RawClient
 from harness.waiting import LIMIT_S, until
 
 SETTINGS = {**QUIET, "ottla.old.request.versions.enable": "true", "remote.log.manager.task.interval.ms": "100",
@@ -81,12 +81,12 @@ def write_transactions(site: Site, topic: str) -> None:
         assert not producer.flush(LIMIT_S)
     for end, producer in ((3, first), (4, second)):
         producer.abort_transaction(LIMIT_S)
-        until("the marker is written", lambda: Speaker(site.bootstrap).end(topic) == end)
+        until("the marker is written", lambda: RawClient(site.bootstrap).end_offset(topic) == end)
     for letter in "axx":
         first.begin_transaction()
         send(first, topic, letter)
         first.commit_transaction(LIMIT_S)
-    until("the last marker is written", lambda: Speaker(site.bootstrap).end(topic) == 10)
+    until("the last marker is written", lambda: RawClient(site.bootstrap).end_offset(topic) == 10)
 
 
 def write_shapes(site: Site, origin: str, **settings: str) -> dict[str, Log]:
@@ -108,13 +108,13 @@ def erase(site: Site, logs: dict[str, Log]) -> dict[str, Log]:
 
 def stored_batches(bootstrap: str, topic: str) -> list[bytes]:
     """The batches of partition 0 as a mirror gets them."""
-    speaker, offset = Speaker(bootstrap), 0
-    batches, end = [], speaker.end(topic)
+    client, offset = RawClient(bootstrap), 0
+    batches, end = [], client.end_offset(topic)
     while offset < end:
         wanted = {"partition": 0, "fetch_offset": offset, "log_start_offset": STORED_BATCHES,
                   "partition_max_bytes": 1 << 20}
-        response = speaker.call("Fetch", 6, replica_id=-1, max_wait_ms=500, min_bytes=1, max_bytes=1 << 20,
-                                isolation_level=0, topics=[{"topic": topic, "partitions": [wanted]}])
+        response = client.call("Fetch", 6, replica_id=-1, max_wait_ms=500, min_bytes=1, max_bytes=1 << 20,
+                               isolation_level=0, topics=[{"topic": topic, "partitions": [wanted]}])
         (found,) = response["responses"][0]["partitions"]
         assert not found["error_code"], found
         data, at = found["records"], 0

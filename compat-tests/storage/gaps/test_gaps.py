@@ -14,7 +14,7 @@ from logs import Log, broker_with_gaps, write
 from storage.erasure.rig import Site
 from harness.broker import Broker
 from harness.gauges import metrics
-from harness.speaker import Speaker
+from harness.raw_client import RawClient
 from harness.waiting import until
 
 READ_LIMIT_S = 25
@@ -82,7 +82,7 @@ def test_share_group(client: str, gaps: Gaps, tmp_path: Path) -> None:
     with following(command, broker.bootstrap, dict.fromkeys(logs, 0), tmp_path, group) as follower:
         check(broker, follower, {topic: log.records for topic, log in logs.items()})
         until("the group has no lag", lambda: lag(site, group) == 0)
-    assert Speaker(broker.bootstrap).end(dead_letters) == 0
+    assert RawClient(broker.bootstrap).end_offset(dead_letters) == 0
 
 
 def check(broker: Broker, follower: Follower, expected: dict[str, list[int]], passes_gaps: bool = True) -> None:

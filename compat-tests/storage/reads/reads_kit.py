@@ -16,8 +16,8 @@ from bench import wire
 from harness import nginx, tiered
 from harness.broker import free_ports
 from harness.operated import OperatedCluster
+from harness.raw_client import LIMIT_S, RawClient, request
 from harness.seed import SEEDED
-from harness.speaker import LIMIT_S, Speaker, request
 from harness.waiting import until
 
 MIB = 1 << 20
@@ -87,7 +87,7 @@ class Site(OperatedCluster):
     def seal(self, value: bytes) -> None:
         """Waits until a value is only in a sealed file. A small value file is sealed only if it has deleted records."""
         self.create("scratch")
-        produce(Speaker(self.connect()), "scratch", batch_of(10))
+        produce(RawClient(self.connect()), "scratch", batch_of(10))
         self.ottla("topics delete scratch --yes")
         until("the sealing", lambda: self.holders("sealed", value) and not self.holders("values", value))
 
@@ -112,7 +112,7 @@ def fetch_request(topic: str, offset: int = 0, size: int = MIB, partitions: Iter
     return request("Fetch", 4, **fetch_fields(topic, offset, size, partitions))
 
 
-def fetch(client: Speaker, topic: str, offset: int = 0, size: int = MIB) -> Any:
+def fetch(client: RawClient, topic: str, offset: int = 0, size: int = MIB) -> Any:
     """The response for partition 0."""
     return client.call("Fetch", 4, **fetch_fields(topic, offset, size))["responses"][0]["partitions"][0]
 
@@ -127,7 +127,7 @@ def produce_fields(topic: str, batch: bytes, partition: int = 0) -> dict[str, An
             "topic_data": [{"name": topic, "partition_data": [{"index": partition, "records": batch}]}]}
 
 
-def produce(client: Speaker, topic: str, batch: bytes, partition: int = 0) -> int:
+def produce(client: RawClient, topic: str, batch: bytes, partition: int = 0) -> int:
     """Returns the offset of the batch."""
     response = client.call("Produce", 3, **produce_fields(topic, batch, partition))
     (result,) = response["responses"][0]["partition_responses"]

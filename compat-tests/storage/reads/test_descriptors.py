@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 from reads_kit import FROM_FILES, Site, batch_of, fetch, fetch_request, produce, response_size
 
-from harness.speaker import Speaker
+from harness.raw_client import RawClient
+
 
 LIMIT, STALLED = 512, 300
 
@@ -20,13 +21,13 @@ def test_a_large_response_arrives_beside_many_stalled_ones(work: Path, tls: bool
         site.create("events")
         values = site.fill("events", 10, 90_000)
         site.seal(values[-1])
-        expected = fetch(Speaker(site.connect()), "events")["records"]
+        expected = fetch(RawClient(site.connect()), "events")["records"]
         assert all(value in expected for value in values)
         for _ in range(STALLED):
             link = links.enter_context(site.connect(tls, narrow=True))
             link.sendall(fetch_request("events"))
             assert response_size(link) > len(expected)
-        client = Speaker(site.connect(tls, narrow=True))
+        client = RawClient(site.connect(tls, narrow=True))
         assert fetch(client, "events")["records"] == expected
         assert produce(client, "events", batch_of(10)) == len(values)
         assert len(os.listdir(f"/proc/{site.entry.pid}/fd")) < LIMIT * 7 // 8

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 from reads_kit import CLOSED, FROM_FILES, Site, fetch
 
+from harness.raw_client import RawClient
 from harness.sick_disk import flip_bit
-from harness.speaker import Speaker
 from harness.waiting import until
 
 COUNT, RECORD_BYTES, DAMAGED = 40, 20_000, 20
@@ -26,7 +26,7 @@ def test_damage_is_not_served(work: Path, state: str, place: str) -> None:
         site.create("events")
         values = site.fill("events", COUNT, RECORD_BYTES)
         site.seal(values[-1])
-        client = Speaker(site.connect())
+        client = RawClient(site.connect())
         # Each reader starts at a different place, and the last asks for the damaged batch alone.
         readers = [(0, 1 << 20), (DAMAGED - 1, 1 << 20), (DAMAGED, 1 << 20), (DAMAGED, 1)]
         expected = [fetch(client, "events", *reader)["records"] for reader in readers]
@@ -40,7 +40,7 @@ def test_damage_is_not_served(work: Path, state: str, place: str) -> None:
         # The first fetch loads the page too, which must not make the second trust it.
         for reader, records in 2 * list(zip(readers, expected)):
             with suppress(*CLOSED):
-                is_right = records.startswith(fetch(Speaker(site.connect()), "events", *reader)["records"] or b"")
+                is_right = records.startswith(fetch(RawClient(site.connect()), "events", *reader)["records"] or b"")
                 assert is_right, f"damaged bytes were served for (offset, size) {reader}"
 
 
@@ -54,7 +54,7 @@ def test_backup_commands_do_not_load_damage_into_trusted_pages(work: Path, comma
         values = site.fill("events", COUNT, RECORD_BYTES)
         site.seal(values[-1])
         assert run("backup", "--data-dir", site.entry.data, work / "linked").returncode == 0
-        records = fetch(Speaker(site.connect()), "events")["records"]
+        records = fetch(RawClient(site.connect()), "events")["records"]
         (path,) = site.holders("sealed", values[DAMAGED])
         flip_bit(path, path.read_bytes().index(values[DAMAGED]))
         if command == "verify":
@@ -63,5 +63,5 @@ def test_backup_commands_do_not_load_damage_into_trusted_pages(work: Path, comma
         else:
             assert run("backup", "--copy", "--data-dir", site.entry.data, work / "copy").returncode == 0
         with suppress(*CLOSED):
-            is_right = records.startswith(fetch(Speaker(site.connect()), "events")["records"] or b"")
+            is_right = records.startswith(fetch(RawClient(site.connect()), "events")["records"] or b"")
             assert is_right, "damaged bytes were served"

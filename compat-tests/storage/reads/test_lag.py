@@ -8,8 +8,8 @@ from pathlib import Path
 from reads_kit import SMALL_MEMORY, Site, batch_of, fetch, produce
 
 from chaos.shims import Shims
+from harness.raw_client import RawClient
 from harness.report import Report
-from harness.speaker import Speaker
 from harness.waiting import LIMIT_S, until
 
 # That is 40 MB/s. The consumer starts four seconds behind, which is more than the broker's memory holds.
@@ -22,7 +22,7 @@ def test_a_lagging_consumer_catches_up_with_uneven_syncs(work: Path, report: Rep
     shims, batch, done = Shims(site, work), batch_of(RECORD_BYTES), threading.Event()
 
     def write() -> None:
-        client, due = Speaker(site.connect()), time.monotonic()
+        client, due = RawClient(site.connect()), time.monotonic()
         while not done.wait(max(0, due - time.monotonic())):
             produce(client, "events", batch)
             due += PRODUCERS / BATCHES_PER_S
@@ -30,15 +30,15 @@ def test_a_lagging_consumer_catches_up_with_uneven_syncs(work: Path, report: Rep
     with site, ThreadPoolExecutor(PRODUCERS) as pool:
         site.create("events", {"retention.ms": str(RETENTION_MS), "message.timestamp.type": "LogAppendTime",
                                "segment.ms": "500"})
-        client = Speaker(site.connect())
+        client = RawClient(site.connect())
         writers = [pool.submit(write) for _ in range(PRODUCERS)]
         try:
             # One second of fast syncs shows the broker what the disk can do. All later ones take 5 ms longer.
-            until("the fast syncs", lambda: client.end("events") >= BATCHES_PER_S)
+            until("the fast syncs", lambda: client.end_offset("events") >= BATCHES_PER_S)
             shims.slow(site.entry, 0.005)
             # A slow machine writes less than it should, so the lag is also limited in time.
             latest = time.monotonic() + LAG / BATCHES_PER_S
-            until("the lag", lambda: client.end("events") >= BATCHES_PER_S + LAG or time.monotonic() > latest)
+            until("the lag", lambda: client.end_offset("events") >= BATCHES_PER_S + LAG or time.monotonic() > latest)
             offset, lag, began = BATCHES_PER_S, LAG, time.monotonic()
             while lag > PRODUCERS:
                 response, took_s = fetch(client, "events", offset), time.monotonic() - began

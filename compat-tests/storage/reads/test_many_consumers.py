@@ -11,8 +11,8 @@ from reads_kit import FROM_FILES, MIB, SMALL_MEMORY, Site, batch_of, discard_res
 
 from harness.gauges import peak_memory_bytes
 from harness.operated import ENCRYPTED
+from harness.raw_client import LIMIT_S, RawClient
 from harness.report import Report, Unavailable
-from harness.speaker import LIMIT_S, Speaker
 
 PRODUCERS, CONSUMERS = 32, 300
 HUGE_PAGES = Path("/sys/kernel/mm/transparent_hugepage/enabled")
@@ -54,7 +54,7 @@ def test_memory_with_64_cpus(work: Path, report: Report, limit_mib: int) -> None
     batches, rounds = [batch_of(size) for size in (16_000, 100_000, 500_000)], 24
 
     def write(partition: int) -> None:
-        client = Speaker(site.connect())
+        client = RawClient(site.connect())
         for batch in batches * rounds:
             produce(client, "events", batch, partition)
 

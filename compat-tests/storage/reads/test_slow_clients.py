@@ -1,7 +1,6 @@
 """A slow or stalled client delays only itself. The broker may disconnect it, and it then connects again."""
 
 import socket
-import struct
 import threading
 import time
 import uuid
@@ -17,8 +16,8 @@ from reads_kit import (MIB, SMALL_MEMORY, Site, batch_of, fetch, fetch_fields, f
                        receive, response_size)
 
 from harness.operated import ENCRYPTED
+from harness.raw_client import RawClient, request
 from harness.report import Report
-from harness.speaker import Speaker, encode, request
 from harness.waiting import until
 
 ALLOWED_MS, ATTEMPTS, RECORDS = 100, 3, 2
@@ -70,30 +69,26 @@ def large_waiting_fetch(_: Site, __: int) -> bytes:
 
 def share_fetch(site: Site, _: int) -> bytes:
     """Joins a new share group, and waits for the assignment. Returns a request that opens a share session."""
-    group, epoch, link = uuid.uuid4().hex, 0, site.connect()
-
-    def flexible(key: int, body: bytes) -> bytes:
-        names = b"".join(bytes([len(name) + 1]) + name.encode() for name in (group, group[:22]))
-        return encode("bytes", struct.pack(">hhihx", key, 1, 1, 0) + names + body)
+    group, epoch, client = uuid.uuid4().hex, 0, RawClient(site.connect())
+    member = {"group_id": group, "member_id": group[:22]}
 
     def assigned_topic() -> bytes:
         nonlocal epoch
-        link.sendall(flexible(76, struct.pack(">ixB", epoch, 2) + b"\5slow\0"))
-        response = receive(link, response_size(link))
-        if response[9:11] != b"\0\0":
+        response = client.call("ShareGroupHeartbeat", 1, **member, member_epoch=epoch, rack_id=None,
+                               subscribed_topic_names=["slow"])
+        if response["error_code"]:
             return b""
-        # The member ID is followed by the epoch, the interval, and an assignment with its number of topics.
-        at = 12 + response[12]
-        epoch, _, has_assignment, topics = struct.unpack_from(">iibB", response, at)
-        return response[at + 10:at + 26] if has_assignment == 1 and topics > 1 else b""
+        epoch, assignment = response["member_epoch"], response["assignment"]
+        return assignment["topic_partitions"][0]["topic_id"] if assignment and assignment["topic_partitions"] else b""
 
     earliest = {"name": "share.auto.offset.reset", "config_operation": 0, "value": "earliest"}
-    client = Speaker(site.connect())
     client.call("IncrementalAlterConfigs", 0, validate_only=False,
                 resources=[{"resource_type": 32, "resource_name": group, "configs": [earliest]}])
     client.call("FindCoordinator", 0, key=group)
-    topic_id = until("the assignment", assigned_topic)
-    return flexible(78, struct.pack(">6iB16sBi2BxBx", 0, 500, 1, MIB, 1, 1, 2, topic_id, 2, 0, 1, 0, 1))
+    topics = [{"topic_id": until("the assignment", assigned_topic),
+               "partitions": [{"partition_index": 0, "acknowledgement_batches": []}]}]
+    return request("ShareFetch", 1, **member, share_session_epoch=0, max_wait_ms=500, min_bytes=1, max_bytes=MIB,
+                   max_records=1, batch_size=1, topics=topics, forgotten_topics_data=[])
 
 
 KINDS = {
@@ -180,7 +175,7 @@ class Crowd:
             yield start, min(start + step, size)
 
 
-def p99_ms(client: Speaker, batches: list[bytes], seconds: float) -> int:
+def p99_ms(client: RawClient, batches: list[bytes], seconds: float) -> int:
     """Produces and consumes at a fixed rate. A round counts with its slowest request."""
     def timed(call: Callable[[], object]) -> float:
         began = time.monotonic()
@@ -212,7 +207,7 @@ def test_p99_beside(work: Path, report: Report, name: str) -> None:
         site.fill("slow", RECORDS, kind.record_bytes)
         link = site.connect(kind.tls)
         link.settimeout(HOPELESS_S)
-        victim, attempts = Speaker(link), []
+        victim, attempts = RawClient(link), []
         # A busy machine spoils some attempts. Each has new slow clients, so a fault of the broker spoils all.
         for _ in range(ATTEMPTS):
             alone, crowd = p99_ms(victim, batches, BASELINE_S), Crowd(site, kind)

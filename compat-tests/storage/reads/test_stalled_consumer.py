@@ -8,7 +8,7 @@ from reads_kit import (FROM_FILES, MIB, Site, batch_of, discard_response, fetch,
                        response_size)
 
 from harness import admin_requests
-from harness.speaker import Speaker
+from harness.raw_client import RawClient
 from harness.waiting import until
 
 COUNT, RECORD_BYTES, OTHER_PARTITIONS = 60, 100_000, 100
@@ -20,7 +20,7 @@ RECLAIMS = {"log.retention.check.interval.ms": "200", "log.cleaner.backoff.ms": 
 
 def delete_records(site: Site) -> None:
     topics = [{"name": "events", "partitions": [{"partition_index": 0, "offset": COUNT}]}]
-    response = Speaker(site.connect()).call("DeleteRecords", 1, topics=topics, timeout_ms=60_000)
+    response = RawClient(site.connect()).call("DeleteRecords", 1, topics=topics, timeout_ms=60_000)
     assert response["topics"][0]["partitions"][0]["error_code"] == 0
 
 
@@ -31,7 +31,7 @@ def delete_topic(site: Site) -> None:
 def compaction(site: Site) -> None:
     admin_requests.alter_topic(site.bootstrap, "events", {"cleanup.policy": "compact", "max.compaction.lag.ms": "100"})
     site.fill("events", COUNT - 5, 10)
-    client = Speaker(site.connect())
+    client = RawClient(site.connect())
     # Only a later write makes the newest records eligible.
     until("the compaction", lambda: site.fill("events", 1, 10) and len(fetch(client, "events")["records"]) < MIB * 0.9)
 
@@ -43,7 +43,7 @@ def erasure(site: Site) -> None:
 
 def reuse(site: Site, files: int = 3) -> None:
     """Writes until there are `files` new value files. Under this load, sealed ones are kept and overwritten."""
-    client, batch, seen = Speaker(site.connect()), batch_of(30_000), set[Path]()
+    client, batch, seen = RawClient(site.connect()), batch_of(30_000), set[Path]()
 
     def write() -> bool:
         # A file with few partitions would stay in place, and one on a saturated disk would not become a spare.
@@ -71,11 +71,11 @@ def test_stalled_during(work: Path, change: Callable[[Site], None], link_kind: s
         values = site.fill("events", COUNT, RECORD_BYTES)
         if change is not reuse:
             site.seal(values[-1])
-        expected = fetch(Speaker(site.connect()), "events", 0, size)["records"]
+        expected = fetch(RawClient(site.connect()), "events", 0, size)["records"]
         assert link_kind == "queued" or values[-1] in expected
         link = site.connect(tls=link_kind == "tls", narrow=link_kind != "queued")
         link.sendall(fetch_request("events", COUNT - 1, 1))
-        header_bytes = discard_response(link) - len(fetch(Speaker(site.connect()), "events", COUNT - 1, 1)["records"])
+        header_bytes = discard_response(link) - len(fetch(RawClient(site.connect()), "events", COUNT - 1, 1)["records"])
         link.sendall(fetch_request("events", 0, size))
         assert response_size(link) == header_bytes + len(expected)
         files = site.holders(folder, values[ERASED if change is erasure else 0])

@@ -6,15 +6,14 @@ import shutil
 import subprocess
 import time
 from collections.abc import Mapping
-from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 from confluent_kafka import Producer
 
 from harness.broker import Broker, free_ports
+from harness.raw_client import RawClient
 from harness.sasl import SaslBroker
-from harness.speaker import Speaker
 from harness.waiting import LIMIT_S, until
 from harness.web import Web
 
@@ -93,9 +92,8 @@ def setting(node: Broker, topic: str, key: str) -> str | None:
 
 
 def call(node: Broker, api: str, version: int, /, **fields: Any) -> Any:
-    speaker = Speaker(node.bootstrap)
-    with closing(speaker.stream):
-        return speaker.call(api, version, **fields)
+    with RawClient(node.bootstrap) as client:
+        return client.call(api, version, **fields)
 
 
 def restorable_ends(node: Broker) -> dict[str, int]:

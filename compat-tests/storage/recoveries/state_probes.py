@@ -3,16 +3,13 @@
 import itertools
 import json
 import re
-import socket
-import struct
 from collections.abc import Callable
-from contextlib import closing
 from dataclasses import dataclass
 
 from recovery_nodes import DAY_MS, TIERED, SingleNode, call, create, online, ottla, setting, shown, values, write
 
-from harness.speaker import Speaker
-from harness.waiting import LIMIT_S, until
+from harness.raw_client import RawClient
+from harness.waiting import until
 
 RETENTION_MS = str(400 * DAY_MS)
 RECORDS = ["value-0", "value-1", "value-2"]
@@ -61,9 +58,8 @@ def has_role(node: SingleNode) -> bool:
 
 
 def as_admin(node: SingleNode, api: str, **fields: object) -> object:
-    speaker = Speaker(node.address("SASL"))
-    with closing(speaker.stream):
-        return speaker.log_in("admin", "pw").call(api, 1, **fields)
+    with RawClient(node.address("SASL")) as client:
+        return client.authenticate("admin", "pw").call(api, 1, **fields)
 
 
 def has_schema(node: SingleNode) -> bool:
@@ -82,8 +78,9 @@ def put_transactional_id(node: SingleNode) -> None:
 
 
 def has_transactional_id(node: SingleNode) -> bool:
-    listing = until("the coordinator", lambda: flexible(node, 66, b"\1\1"), lambda it: it[:2] == b"\0\0")
-    return b"the-producer" in listing
+    listing = until("the coordinator", lambda: call(node, "ListTransactions", 0, state_filters=[],
+                                                    producer_id_filters=[]), lambda it: not it["error_code"])
+    return any("the-producer" in it["transactional_id"] for it in listing["transaction_states"])
 
 
 def put_erasure(node: SingleNode) -> None:
@@ -107,10 +104,10 @@ def has_offset(node: SingleNode) -> bool:
 
 
 def put_share_progress(node: SingleNode) -> None:
-    body = text("workers") + b"\2" + text("main") + b"\2" + struct.pack(">iq2x", 0, 2)
+    topics = [{"topic_name": "main", "partitions": [{"partition_index": 0, "start_offset": 2}]}]
 
     def alter() -> bool:
-        flexible(node, 91, body)
+        call(node, "AlterShareGroupOffsets", 0, group_id="workers", topics=topics)
         return has_share_progress(node)
 
     until("the share group has an offset", alter)
@@ -119,10 +116,10 @@ def put_share_progress(node: SingleNode) -> None:
 def has_share_progress(node: SingleNode) -> bool:
     def describe() -> list[int]:
         call(node, "FindCoordinator", 0, key="workers")
-        response = flexible(node, 90, b"\2" + text("workers") + b"\2" + text("main") + b"\2" + struct.pack(">i2x", 0))
-        _, found, rest = response.partition(text("main"))
-        start, error = struct.unpack_from(">21xq4xh", rest) if found else (-1, 15)
-        return [] if error in (14, 15, 16) else [start]
+        wanted = [{"group_id": "workers", "topics": [{"topic_name": "main", "partitions": [0]}]}]
+        (group,) = call(node, "DescribeShareGroupOffsets", 0, groups=wanted)["groups"]
+        return [it["start_offset"] for topic in group["topics"] for it in topic["partitions"]
+                if it["error_code"] not in (14, 15, 16)]
 
     return until("the coordinator", describe) == [2]
 
@@ -162,18 +159,6 @@ def next_producer_id(node: SingleNode) -> int:
     response = until("a producer ID", lambda: call(node, "InitProducerId", 1, transactional_id=None,
                                                    transaction_timeout_ms=60_000), lambda it: not it["error_code"])
     return int(response["producer_id"])
-
-
-def text(value: str) -> bytes:
-    return bytes([len(value) + 1]) + value.encode()
-
-
-def flexible(node: SingleNode, key: int, body: bytes) -> bytes:
-    """Version 0 of a request with tagged fields. Returns the response after its throttle time."""
-    frame = struct.pack(">hhihx", key, 0, 1, -1) + body + b"\0"
-    with socket.create_connection((node.host, node.port), LIMIT_S) as link, link.makefile("rb") as stream:
-        link.sendall(struct.pack(">i", len(frame)) + frame)
-        return stream.read(int.from_bytes(stream.read(4), "big"))[9:]
 
 
 def config(entity: str, key: str, value: str) -> Probe:

@@ -12,10 +12,10 @@ from harness import admin_requests
 from harness.cluster import Node
 from harness.gauges import metrics
 from harness.operated import OperatedCluster
+from harness.raw_client import RawClient
 from harness.reading import to_the_end
 from harness.seed import SEEDED
 from harness.sick_disk import SickDisk, flip_bit
-from harness.speaker import Speaker
 from harness.waiting import LIMIT_S, until
 
 SEALS_AT_ONCE = {"ottla.seal.delay.ms": "300"}
@@ -166,6 +166,6 @@ def damage(node: Node, folder: str, value: bytes) -> Path:
 def fetch_error(node: Node, topic: str, offset: int) -> int:
     """The error code of a fetch from partition 0."""
     wanted = {"topic": topic, "partitions": [{"partition": 0, "fetch_offset": offset, "partition_max_bytes": 1}]}
-    response = Speaker(node.bootstrap).call("Fetch", 4, replica_id=-1, max_wait_ms=0, min_bytes=0, max_bytes=1,
-                                            isolation_level=0, topics=[wanted])
+    response = RawClient(node.bootstrap).call("Fetch", 4, replica_id=-1, max_wait_ms=0, min_bytes=0, max_bytes=1,
+                                              isolation_level=0, topics=[wanted])
     return int(response["responses"][0]["partitions"][0]["error_code"])

@@ -7,8 +7,8 @@ from pathlib import Path
 from confluent_kafka import Producer
 from sick_cluster import SickCluster
 
+from harness.raw_client import RawClient
 from harness.seed import SEEDED
-from harness.speaker import Speaker
 from harness.volume import Volume
 from harness.waiting import LIMIT_S
 
@@ -49,5 +49,5 @@ def delete_records(cluster: SickCluster, topic: str, before: int, partitions: ra
     """Returns when all replicas have deleted them. The partitions have one leader."""
     leader = cluster.node(cluster.partition(topic)["leader_id"])
     wanted = [{"name": topic, "partitions": [{"partition_index": index, "offset": before} for index in partitions]}]
-    response = Speaker(leader.bootstrap).call("DeleteRecords", 1, topics=wanted, timeout_ms=20_000)
+    response = RawClient(leader.bootstrap).call("DeleteRecords", 1, topics=wanted, timeout_ms=20_000)
     assert {partition["error_code"] for partition in response["topics"][0]["partitions"]} == {0}, response

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 from sick_cluster import NO_SCRUBBER, SEALS_AT_ONCE, SickCluster
 
+from harness.raw_client import RawClient
 from harness.sick_disk import Call, Fault
-from harness.speaker import Speaker
 from harness.waiting import until
 
 # More than a small machine has network threads.
@@ -38,8 +38,8 @@ def fetch(cluster: SickCluster) -> bytes:
     """All records; none after an error or a closed connection."""
     wanted = {"topic": "orders", "partitions": [{"partition": 0, "fetch_offset": 0, "partition_max_bytes": 2 << 20}]}
     with suppress(ConnectionError):
-        response = Speaker(cluster.bootstrap).call("Fetch", 4, replica_id=-1, max_wait_ms=0, min_bytes=0,
-                                                   max_bytes=2 << 20, isolation_level=0, topics=[wanted])
+        response = RawClient(cluster.bootstrap).call("Fetch", 4, replica_id=-1, max_wait_ms=0, min_bytes=0,
+                                                     max_bytes=2 << 20, isolation_level=0, topics=[wanted])
         return response["responses"][0]["partitions"][0]["records"] or b""
     return b""
 
@@ -51,7 +51,7 @@ def test_a_hung_cached_read_delays_no_other_request(cached: tuple[SickCluster, C
             fetches = [pool.submit(fetch, cluster) for _ in range(CONSUMERS)]
             until(f"{call.name} hangs", lambda: disk.hits(call), limit_s=10)
             for _ in range(50):
-                began, client = time.monotonic(), Speaker(cluster.bootstrap)
+                began, client = time.monotonic(), RawClient(cluster.bootstrap)
                 assert client.call("ApiVersions", 0)["error_code"] == 0
                 assert client.call("Metadata", 1, topics=[{"name": "orders"}])["topics"]
                 assert time.monotonic() - began < PROMPT_S

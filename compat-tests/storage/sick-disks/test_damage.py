@@ -23,9 +23,9 @@ from sick_cluster import (
 from harness import admin_requests, tiered
 from harness.cluster import Node
 from harness.operated import rejected
+from harness.raw_client import RawClient
 from harness.seed import SEEDED
 from harness.sick_disk import Fault, flip_bit
-from harness.speaker import Speaker
 from harness.volume import ask
 from harness.waiting import LIMIT_S, until
 
@@ -128,7 +128,7 @@ def test_a_damaged_commit_does_not_block_other_groups(tmp_path: Path) -> None:
         cluster.node(first).stop()
 
         def committed(group: str) -> list[int]:
-            return [Speaker(node.bootstrap).committed(group, "orders").get("committed_offset")
+            return [RawClient(node.bootstrap).committed(group, "orders").get("committed_offset")
                     for node in cluster.running()]
 
         until("the offsets", lambda: 7 in committed("bystander") and 4 in committed("the-damaged-group"))

@@ -12,8 +12,8 @@ from sick_cluster import SickCluster, gauges
 
 from harness import admin_requests
 from harness.gauges import peak_memory_bytes
+from harness.raw_client import RawClient
 from harness.seed import SEEDED
-from harness.speaker import Speaker
 from harness.volume import Volume
 from harness.waiting import LIMIT_S, until
 
@@ -81,13 +81,13 @@ def test_frequent_deletions_take_no_more_than_the_memory_limit(tmp_path: Path) -
     with SickCluster(tmp_path, 1, settings={"ottla.memory.bytes": str(limit)}) as cluster:
         cluster.create("queue", partitions=8)
         producer = Producer({"bootstrap.servers": cluster.bootstrap, "linger.ms": 0})
-        speaker = Speaker(cluster.bootstrap)
+        client = RawClient(cluster.bootstrap)
         everything = [{"name": "queue", "partitions": [{"partition_index": at, "offset": -1} for at in range(8)]}]
         for _ in range(4000):
             for partition in range(8):
                 producer.produce("queue", b"job", partition=partition)
             assert producer.flush(LIMIT_S) == 0
-            response = speaker.call("DeleteRecords", 1, topics=everything, timeout_ms=30_000)
+            response = client.call("DeleteRecords", 1, topics=everything, timeout_ms=30_000)
         assert {partition["low_watermark"] for partition in response["topics"][0]["partitions"]} == {4000}
         peaks = [peak_memory_bytes(cluster.entry)]
         cluster.entry.kill()
@@ -106,7 +106,7 @@ def test_a_new_replica_keeps_the_batch_that_a_deletion_has_split(tmp_path: Path)
             producer.produce("queue", b"value", partition=partition)
         assert producer.flush(LIMIT_S) == 0
         halves = [{"name": "queue", "partitions": [{"partition_index": at, "offset": 1} for at in range(count)]}]
-        Speaker(cluster.entry.bootstrap).call("DeleteRecords", 1, topics=halves, timeout_ms=60_000)
+        RawClient(cluster.entry.bootstrap).call("DeleteRecords", 1, topics=halves, timeout_ms=60_000)
         cluster.node(2).stop()
         shutil.rmtree(cluster.node(2).data)
         cluster.node(2).start()
@@ -114,7 +114,7 @@ def test_a_new_replica_keeps_the_batch_that_a_deletion_has_split(tmp_path: Path)
         # A restart empties the caches.
         cluster.node(2).stop()
         cluster.node(2).start()
-        follower = Speaker(cluster.node(2).bootstrap)
+        follower = RawClient(cluster.node(2).bootstrap)
         wanted = [{"partition": at, "fetch_offset": 1, "partition_max_bytes": 1000} for at in range(count)]
 
         def has_all() -> bool:

@@ -11,8 +11,8 @@ from confluent_kafka import Producer
 from sick_cluster import SickCluster, gauges
 
 from harness import load
+from harness.raw_client import RawClient
 from harness.sick_disk import Fault
-from harness.speaker import Speaker
 from harness.volume import ask
 from harness.waiting import LIMIT_S, until
 
@@ -124,7 +124,7 @@ def test_groups_keep_their_offsets_when_the_disk_of_their_coordinator_hangs(tmp_
         cluster.entry = cluster.node(sick % 3 + 1)
         with cluster.disks[sick].injected(Fault.HANG_WRITES):
             until("it moves", lambda: cluster.partition("__consumer_offsets")["leader_id"] != sick)
-            successor = Speaker(cluster.node(cluster.partition("__consumer_offsets")["leader_id"]).bootstrap)
+            successor = RawClient(cluster.node(cluster.partition("__consumer_offsets")["leader_id"]).bootstrap)
             until("the offset", lambda: successor.committed("readers", "read").get("committed_offset") == 7)
 
 
@@ -187,9 +187,9 @@ def test_an_unread_standard_output_does_not_stop_the_broker(tmp_path: Path) -> N
                           env={**os.environ, "OTTLA_LOG": "trace"}) as process:
         try:
             until("the start", lambda: gauges(node).get("ottla_caught_up"))
-            speaker, deadline = Speaker(node.bootstrap), time.monotonic() + LIMIT_S
+            client, deadline = RawClient(node.bootstrap), time.monotonic() + LIMIT_S
             for number in range(100_000):
-                speaker.create(f"{number}-{'x' * 200}")
+                client.create_topic(f"{number}-{'x' * 200}")
                 if number % 50 == 0 and gauges(node)["ottla_dropped_log_lines_total"]:
                     break
                 assert time.monotonic() < deadline, "no line is dropped"

@@ -4,7 +4,6 @@ Invariant: consumers have `auto.offset.reset=error`, so an answer that would mak
 """
 
 import shutil
-import socket
 import struct
 import time
 from collections import defaultdict
@@ -17,7 +16,7 @@ from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, Topi
 
 from harness import buckets, load
 from harness.cluster import Cluster, Node
-from harness.speaker import Speaker
+from harness.raw_client import RawClient
 from harness.volume import ask
 from harness.waiting import LIMIT_S, until
 
@@ -80,9 +79,8 @@ class Bed:
 
     def call(self, api: str, version: int, node: Node | None = None, /, **fields: Any) -> Any:
         """One request, to any node unless one is named."""
-        speaker = Speaker((node or self.running[0]).bootstrap)
-        with speaker.stream:
-            return speaker.call(api, version, **fields)
+        with RawClient((node or self.running[0]).bootstrap) as client:
+            return client.call(api, version, **fields)
 
     def try_create(self, topic: str, settings: Settings, partitions: int = 1) -> tuple[int, str]:
         """The error and its text. Every node gets a replica, and node 1 leads partition 0."""
@@ -214,8 +212,7 @@ class Bed:
     def lead(self, topic: str, node: Node, partition: int = 0) -> None:
         """Makes a node the leader, once it is in sync."""
         ids = [node.number, *(other.number for other in self.nodes if other is not node)]
-        one = struct.pack(f">BiB{len(ids)}i3x", 2, partition, len(ids) + 1, *ids)
-        flexible(self.running[0], 45, 0, struct.pack(">iBB", 60_000, 2, len(topic) + 1) + topic.encode() + one)
+        RawClient(self.running[0].bootstrap).reassign(topic, {partition: ids})
 
         def elect() -> bool:
             wanted = [{"topic": topic, "partitions": [partition]}]
@@ -226,9 +223,11 @@ class Bed:
 
     def ask_offset(self, topic: str, which: int, node: Node, partition: int = 0) -> Found:
         """One ListOffsets of version 11."""
-        head = struct.pack(">ibBB", -1, 0, 2, len(topic) + 1) + topic.encode()
-        answer = flexible(node, 2, 11, head + struct.pack(">Biiq2xix", 2, partition, -1, which, 5000))
-        return Found(*struct.unpack_from(">hqqi", answer, 11 + len(topic)))
+        wanted = {"partition_index": partition, "current_leader_epoch": -1, "timestamp": which}
+        response = self.call("ListOffsets", 11, node, replica_id=-1, isolation_level=0, timeout_ms=5000,
+                             topics=[{"name": topic, "partitions": [wanted]}])
+        (found,) = response["topics"][0]["partitions"]
+        return Found(found["error_code"], found["timestamp"], found["offset"], found["leader_epoch"])
 
     def found(self, topic: str, which: int, partition: int = 0) -> Found:
         """The leader's first answer without an error."""
@@ -346,16 +345,6 @@ class Reader:
 def mark(topic: str) -> bytes:
     """What every value of a topic begins with."""
     return f"<{topic}>".encode()
-
-
-def flexible(node: Node, key: int, version: int, body: bytes) -> bytes:
-    """The answer to a request with tagged fields, which a `Speaker` cannot write."""
-    frame = struct.pack(">hhihx", key, version, 1, -1) + body
-    with socket.create_connection((node.host, node.port), LIMIT_S) as link, link.makefile("rb") as answers:
-        link.sendall(struct.pack(">i", len(frame)) + frame)
-        if len(size := answers.read(4)) < 4:
-            raise ConnectionResetError(f"node {node.number} closed the connection")
-        return answers.read(int.from_bytes(size, "big"))[5:]
 
 
 def next_offset(records: bytes, offset: int) -> int:

@@ -16,8 +16,8 @@ import pytest
 from bed import EARLIEST, EARLIEST_LOCAL, LARGEST_TIME, LATEST, Bed, Record, tiered
 from bench.wire import batch
 from commands import erase, offline, online, restorable_end, restore_points, root_key
+from harness.raw_client import RawClient
 from harness.report import Report, log
-from harness.speaker import Speaker
 from harness.waiting import until
 from test_history import FEW_RUNS, SMALL_RUNS, await_restore_point, back_up, restore
 
@@ -164,11 +164,11 @@ def test_completed_erasures_leave_the_metadata(work: Path) -> None:
 
 def fill_runs(bed: Bed, rounds: int) -> None:
     """Writes so many batches to each partition. Each becomes a run."""
-    speaker = Speaker(bed.bootstrap)
+    client = RawClient(bed.bootstrap)
     for number in range(rounds):
         one = batch(b"x", int(time.time() * 1000))
         data = [{"name": "t", "partition_data": [{"index": p, "records": one} for p in range(PARTITIONS)]}]
-        answer = speaker.call("Produce", 7, transactional_id=None, acks=1, timeout_ms=60_000, topic_data=data)
+        answer = client.call("Produce", 7, transactional_id=None, acks=1, timeout_ms=60_000, topic_data=data)
         assert not any(it["error_code"] for it in answer["responses"][0]["partition_responses"])
         if number % 100 == 99:
             bed.await_uploaded("t", PARTITIONS - 1)
