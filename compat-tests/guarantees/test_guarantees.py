@@ -12,13 +12,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka import Producer
 
 from harness import admin_requests
 from harness.cluster import Node
+from harness.fixture import ClusterFixture
 from harness.operated import OperatedCluster
 from harness.raw_client import RawClient
-from harness.reading import to_the_end
 from harness.sick_disk import Fault, SickDisk
 from harness.waiting import LIMIT_S, until
 
@@ -69,11 +69,7 @@ def await_high_watermark(node: Node, offset: int) -> None:
 
 
 def consume(node: Node, isolation: str = "read_uncommitted") -> list[bytes]:
-    consumer = Consumer({"bootstrap.servers": node.bootstrap, "group.id": "reader", "isolation.level": isolation,
-                         "enable.auto.commit": False, "enable.partition.eof": True, "fetch.wait.max.ms": 20,
-                         "log_level": 0})
-    consumer.assign([TopicPartition(TOPIC, 0, 0)])
-    return [message.value() for message in to_the_end(consumer, TOPIC, 1)]
+    return [it.value() for it in ClusterFixture(node.bootstrap).consume(TOPIC, 1, start=0, isolation_level=isolation)]
 
 
 @contextmanager

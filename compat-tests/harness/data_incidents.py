@@ -4,7 +4,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from confluent_kafka import Consumer, Producer, TopicPartition
-from confluent_kafka.admin import NewTopic
 
 from harness.teller import Teller
 from harness.waiting import LIMIT_S, until
@@ -14,14 +13,9 @@ from harness.web import Site
 UNVERIFIED = {"transaction.partition.verification.enable": "false"}
 
 
-def create_topic(site: Site, topic: str, partitions: int) -> None:
-    """Creates a topic with the cluster's default number of replicas."""
-    site.admin().create_topics([NewTopic(topic, partitions)])[topic].result(LIMIT_S)
-
-
 def hot_key(site: Site, topic: str, key: str) -> int:
     """Writes 3,000 compressed records to 4 partitions, 60 % of them with `key`. Returns the partition of that key."""
-    create_topic(site, topic, 4)
+    site.create_topic(topic, 4)
     producer, partitions = Producer({**site.kafka(), "compression.type": "lz4", "log_level": 0}), []
     for number in range(3000):
         if number % 5 < 3:
@@ -48,16 +42,13 @@ def read_committed(site: Site, topic: str, group: str, count: int) -> list[bytes
 
 def write(site: Site, topic: str, *values: str) -> None:
     """Writes records to partition 0, outside any transaction."""
-    producer = Producer({**site.kafka(), "log_level": 0})
-    for value in values:
-        producer.produce(topic, value, partition=0)
-    assert producer.flush(LIMIT_S) == 0
+    site.produce(topic, [{"value": value, "partition": 0} for value in values])
 
 
 @contextmanager
 def open_transaction(site: Site, topic: str, transactional_id: str, group: str) -> Iterator[None]:
     """A transaction is open at offset 2 of partition 0, where `group` waits. It is committed after the block."""
-    create_topic(site, topic, 1)
+    site.create_topic(topic, 1)
     write(site, topic, "first", "second")
     producer = Producer({**site.kafka(), "transactional.id": transactional_id, "transaction.timeout.ms": 600_000,
                          "client.id": "checkout", "log_level": 0})
@@ -78,7 +69,7 @@ def hanging_transaction(site: Site, topic: str, group: str) -> int:
 
     The site is one node with `UNVERIFIED` and without a login. The record `held` follows the batch.
     """
-    create_topic(site, topic, 1)
+    site.create_topic(topic, 1)
     write(site, topic, "first")
     teller = Teller(f"{topic}-teller", new=False)
     until("a coordinator", lambda: teller.coordinator(site.bootstrap) and teller.register(site.bootstrap) == 0)

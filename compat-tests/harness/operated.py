@@ -2,19 +2,16 @@
 
 import json
 import re
-import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-from confluent_kafka import Consumer, Producer, TopicPartition
-
 from harness import admin_requests
 from harness.admin_requests import Rejected
 from harness.broker import Target
 from harness.cluster import Cluster, Node
-from harness.reading import to_the_end
+from harness.fixture import ClusterFixture, try_produce
 from harness.seed import SEEDED
 from harness.waiting import LIMIT_S, until
 
@@ -26,26 +23,27 @@ RECORDS = 10
 Records = list[tuple[bytes, bytes]]
 
 
-class OperatedCluster(Cluster):
+class OperatedCluster(Cluster, ClusterFixture):
     """On exit, it fails if a node has panicked or exited by itself."""
 
     def __init__(self, work: Path, voters: int, brokers: int = 0, settings: dict[str, str] | None = None,
                  binary: str | None = None) -> None:
         target = Target("ottla", binary) if binary else None
         internal = {"offsets.topic.replication.factor": str(voters), "offsets.topic.num.partitions": "1"}
-        super().__init__(work, voters, {**AUTHORIZER, **internal, **(settings or {})}, target, brokers)
-        self.work = work
+        Cluster.__init__(self, work, voters, {**AUTHORIZER, **internal, **(settings or {})}, target, brokers)
+        ClusterFixture.__init__(self, work=work)
         # Requests go to this node, and commands are run with its binary.
         self.entry: Node = self.nodes[0]
         # What partition 0 of each topic must contain, and the values that no file may contain.
         self.expected: dict[str, Records] = {}
         self.secrets: list[bytes] = []
 
+    def cli_flags(self) -> list[str]:
+        return ["--bootstrap-server", self.entry.bootstrap]
+
     def ottla(self, words: str, *more: str | Path) -> str:
         """Runs a command and returns its output. Raises `Rejected` unless it exits with code 0."""
-        command = [self.entry.target.program, *words.split(), *more, "--bootstrap-server", self.entry.bootstrap]
-        done = subprocess.run(command, cwd=self.work, stdin=subprocess.DEVNULL, capture_output=True, text=True,
-                              timeout=LIMIT_S, check=False)
+        done = self.run(*words.split(), *more, program=self.entry.target.program, code=None)
         if done.returncode != 0:
             raise Rejected(f"exit code {done.returncode}: {done.stderr}{done.stdout}")
         return done.stdout
@@ -88,10 +86,8 @@ class OperatedCluster(Cluster):
         return [value for _, value in records]
 
     def read(self, topic: str) -> Records:
-        consumer = Consumer({"bootstrap.servers": self.entry.bootstrap, "group.id": "reader", "fetch.wait.max.ms": 20,
-                             "enable.auto.commit": False, "enable.partition.eof": True, "log_level": 0})
-        consumer.assign([TopicPartition(topic, 0, 0)])
-        return [(message.key(), message.value()) for message in to_the_end(consumer, topic, 1)]
+        messages = self.consume(topic, 1, start=0, bootstrap_servers=self.entry.bootstrap)
+        return [(message.key(), message.value()) for message in messages]
 
     def files_with(self, values: list[bytes]) -> list[Path]:
         """The files of all nodes and of the tier that contain one of the values."""
@@ -122,14 +118,12 @@ class OperatedCluster(Cluster):
 def produce(bootstrap: str, topic: str) -> Records:
     """Sends records with the keys k0, k1, … and unique, incompressible values to partition 0."""
     records = [(b"k%d" % number, SEEDED.randbytes(32)) for number in range(RECORDS)]
-    errors: list[object] = []
-    producer = Producer({"bootstrap.servers": bootstrap, "enable.idempotence": True, "log_level": 0})
+    producer = ClusterFixture(bootstrap).producer(enable_idempotence=True)
     producer.list_topics(topic, LIMIT_S)
-    for key, value in records:
-        producer.produce(topic, value, key, 0, on_delivery=lambda error, _: errors.append(error))
-    assert producer.flush(LIMIT_S) == 0
-    if any(errors):
-        raise Rejected(str(next(filter(None, errors))))
+    fields = [{"key": key, "value": value, "partition": 0} for key, value in records]
+    for report in try_produce(producer, topic, fields):
+        if report.error():
+            raise Rejected(str(report.error()))
     return records
 
 

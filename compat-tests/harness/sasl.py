@@ -1,14 +1,13 @@
 """Ottla or Apache Kafka with the same SASL listeners, and the result of authenticating to one of them."""
 
 import os
-import subprocess
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
+from harness import cli
 from harness.broker import Broker, Target, free_ports
 from harness.raw_client import RawClient
-from harness.waiting import LIMIT_S
 
 # The results other than a principal. Clients give up after the first, and reconnect after the second.
 REJECTED = "SASL_AUTHENTICATION_FAILED"
@@ -116,7 +115,6 @@ def properties(file: Path, settings: Settings) -> Path:
 
 def ottla(*words: str | Path, given: str = "", env: Settings | None = None, fails: bool = False) -> str:
     """Runs a command with `given` as its input. Returns its output, or its error message if it must fail."""
-    done = subprocess.run([os.environ["OTTLA_BIN"], *words], input=given, env={**os.environ, **(env or {})}, text=True,
-                          capture_output=True, timeout=LIMIT_S, check=False)
+    done = cli.run(*words, given=given, env={**os.environ, **(env or {})}, code=None)
     assert done.returncode in ((1, 2) if fails else (0,)), f"exit code {done.returncode}: {done.stderr}{done.stdout}"
     return done.stderr if fails else done.stdout

@@ -8,8 +8,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from typing import Any
 
-from confluent_kafka import Consumer, Producer, ShareConsumer, TopicPartition
-from confluent_kafka.admin import NewTopic
+from confluent_kafka import ShareConsumer
 from tools.held import NOT_YET, Streamer
 
 from harness.raw_client import RawClient
@@ -22,37 +21,30 @@ FIRST_MS = 1_767_225_600_000
 
 def fill(site: Site, topic: str, partitions: int = 2, records: int = 10, first_ms: int = FIRST_MS) -> None:
     """Creates a topic that keeps its records for ever, with `records` in each partition."""
-    site.admin().create_topics([NewTopic(topic, partitions, config={"retention.ms": "-1"})])[topic].result(LIMIT_S)
+    site.create_topic(topic, partitions, retention_ms="-1")
     append(site, topic, partitions, records, first_ms)
 
 
 def append(site: Site, topic: str, partitions: int = 2, records: int = 10, first_ms: int = FIRST_MS) -> None:
     """Writes `records` to each partition."""
-    producer = Producer({**site.kafka(), "log_level": 0, "enable.idempotence": True})
-    for partition in range(partitions):
-        for number in range(records):
-            producer.produce(topic, b"x", partition=partition, timestamp=first_ms + 1000 * number)
-    assert producer.flush(LIMIT_S) == 0
+    site.produce(topic, [{"value": b"x", "partition": partition, "timestamp": first_ms + 1000 * number}
+                         for partition in range(partitions) for number in range(records)], enable_idempotence=True)
 
 
 def commit(site: Site, group: str, topic: str, offsets: Sequence[int]) -> None:
     """Commits an offset for each partition from the first on, without being a member."""
-    with closing(_consumer(site, group)) as client:
-        wanted = [TopicPartition(topic, partition, offset) for partition, offset in enumerate(offsets)]
-        assert not any(done.error for done in client.commit(offsets=wanted, asynchronous=False))
+    site.commit_offsets(group, topic, dict(enumerate(offsets)))
 
 
 def committed(site: Site, group: str, topic: str, partitions: int = 2) -> list[int | None]:
     """The offsets of a group, as librdkafka sees them."""
-    with closing(_consumer(site, group)) as client:
-        found = client.committed([TopicPartition(topic, partition) for partition in range(partitions)], LIMIT_S)
-    return [one.offset if one.offset >= 0 else None for one in found]
+    return [offset if offset >= 0 else None for offset in site.committed_offsets(group, topic, partitions)]
 
 
 @contextmanager
 def consumer(site: Site, group: str, topic: str, protocol: str = "classic", name: str = "reader") -> Iterator[None]:
     """A consumer with its partitions; `protocol` is classic or consumer."""
-    with closing(_consumer(site, group, {"group.protocol": protocol, "client.id": name})) as client:
+    with closing(site.consumer(group, {"group.protocol": protocol, "client.id": name})) as client:
         client.subscribe([topic])
         until(f"an assignment in {group}", lambda: (client.poll(0.05), client.assignment())[1])
         yield
@@ -61,7 +53,7 @@ def consumer(site: Site, group: str, topic: str, protocol: str = "classic", name
 @contextmanager
 def sharer(site: Site, group: str, topic: str) -> Iterator[None]:
     """A member of a share group that has begun at the end of the topic. It writes records until it gets one."""
-    producer = Producer({**site.kafka(), "log_level": 0})
+    producer = site.producer()
     with closing(ShareConsumer({**site.kafka(), "group.id": group, "client.id": "sharer", "log_level": 0})) as client:
         client.subscribe([topic])
 
@@ -107,10 +99,6 @@ def add_worker(site: Site, group: str) -> None:
             return True
 
     until(f"the coordinator of {group}", lambda: _at_any_node(site, group, joined))
-
-
-def _consumer(site: Site, group: str, more: dict[str, str] | None = None) -> Any:
-    return Consumer({**site.kafka(), "group.id": group, "enable.auto.commit": False, "log_level": 0, **(more or {})})
 
 
 def _at_any_node(site: Site, group: str, attempt: Any) -> Any:

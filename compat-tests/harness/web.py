@@ -11,9 +11,7 @@ import base64
 import http.client
 import json
 import select
-import os
 import ssl
-import subprocess
 import threading
 import time
 from collections.abc import Mapping
@@ -22,9 +20,10 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote, urlsplit
 
-from harness import nginx
+from harness import cli, nginx
 from harness.broker import Broker, Target, free_ports
 from harness.cluster import Cluster
+from harness.fixture import ClusterFixture
 from harness.stores import KEY, must
 from harness.waiting import LIMIT_S, until
 
@@ -155,7 +154,7 @@ class Web:
         self.connection.close()
 
 
-class Site:
+class Site(ClusterFixture):
     """One broker or a cluster, each node with its three HTTP services on ports of its own. Nodes count from 1.
 
     `secured`: logins by PLAIN, SCRAM-SHA-256 and OAUTHBEARER, and an authorizer. `tls`: the same over TLS, and a
@@ -165,11 +164,11 @@ class Site:
     def __init__(self, work: Path, nodes: int = 1, settings: Mapping[str, str] | None = None, *,
                  secured: bool = False, tls: bool = False) -> None:
         work.mkdir(parents=True, exist_ok=True)
-        self.work, self.is_secured, self.has_tls = work, secured or tls, tls
+        super().__init__(work=work)
+        self.is_secured, self.has_tls = secured or tls, tls
         self.cluster = Cluster(work, nodes) if nodes > 1 else None
         self.nodes: list[Any] = self.cluster.nodes if self.cluster else [Broker(Target.from_env(), work)]
         self.authority = work / "ca.pem"
-        self._admin: Any = None
         self._front: nginx.Nginx | None = None
         if tls:
             must("openssl", "req", "-x509", *KEY, "-keyout", work / "ca.key", "-out", self.authority, "-subj", "/CN=ca")
@@ -243,21 +242,13 @@ class Site:
         draft.write_text("".join(f"{line}\n" for line in lines))
         return draft.replace(file)
 
+    def cli_flags(self, user: str = "admin") -> list[str]:
+        return [*super().cli_flags(), "--command-config", str(self.client_properties(user))]
+
     def ottla(self, *words: str, user: str = "admin", given: bytes = b"", code: int = 0) -> str:
         """Runs a command with `given` as its input. Returns its output, or its errors if `code` is not 0."""
-        login = ["--bootstrap-server", self.bootstrap, "--command-config", str(self.client_properties(user))]
-        command = [os.environ["OTTLA_BIN"], *words, *login]
-        ended = subprocess.run(command, input=given, capture_output=True, timeout=LIMIT_S, check=False)
-        said = ended.stderr or ended.stdout
-        assert ended.returncode == code, f"ottla {' '.join(words)}: exit code {ended.returncode}: {said!r}"
-        return (ended.stderr if code else ended.stdout).decode()
-
-    def admin(self) -> Any:
-        """The administrator's AdminClient of confluent-kafka."""
-        from confluent_kafka.admin import AdminClient
-        if self._admin is None:
-            self._admin = AdminClient({**self.kafka(), "log_level": 0})
-        return self._admin
+        done = cli.run(*words, *self.cli_flags(user), given=given, code=code)
+        return done.stderr if code else done.stdout
 
     def allow(self, user: str, operations: str, resource: str, name: str = "*", pattern: str = "LITERAL") -> None:
         """Creates ACLs, as in `allow("nobody", "READ WRITE", "TOPIC", "t")`. Other nodes may learn of them later."""

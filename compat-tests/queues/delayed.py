@@ -8,8 +8,7 @@ from concurrent.futures import Future
 from dataclasses import dataclass
 from typing import Any
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
-from confluent_kafka.admin import NewTopic
+from confluent_kafka import OFFSET_BEGINNING, KafkaError, KafkaException, Producer, TopicPartition
 
 from harness.waiting import LIMIT_S, until
 from harness.web import Site
@@ -33,8 +32,7 @@ def error_of(futures: Mapping[Any, Future[Any]]) -> Any:
 
 
 def create(site: Site, topic: str, settings: Mapping[str, str] | None = None, partitions: int = 1) -> None:
-    plan = NewTopic(topic, partitions, min(len(site.nodes), 3), config=dict(settings or {}))
-    assert error_of(site.admin().create_topics([plan])) is None
+    site.create_topic(topic, partitions, min(len(site.nodes), 3), settings)
 
 
 def pair(site: Site, settings: Mapping[str, str] | None = None, partitions: int = 1) -> None:
@@ -86,8 +84,7 @@ class Reader:
 
     def __init__(self, site: Site, partitions: int = 1, topic: str = "orders") -> None:
         self.arrivals: list[Arrival] = []
-        self.consumer = Consumer({**site.kafka(), "group.id": "reader", "enable.auto.commit": False, "log_level": 0,
-                                  "isolation.level": "read_committed", "enable.partition.eof": True})
+        self.consumer = site.consumer(enable_partition_eof=True)
         self.places = [TopicPartition(topic, index, OFFSET_BEGINNING) for index in range(partitions)]
         self.consumer.assign(self.places)
 

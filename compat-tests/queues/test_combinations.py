@@ -7,7 +7,7 @@ from pathlib import Path
 
 from delayed import TARGET, WEEK_MS, Reader, await_waiting, create, now_ms, pair, produce, record
 
-from harness import admin_requests
+from harness import admin_requests, cli
 from harness.raw_client import RawClient, streams_join_fields
 from harness.stores import must
 from harness.waiting import LIMIT_S, until
@@ -54,8 +54,7 @@ def test_ending_a_delivery_warns_of_waiting_records(site: Site) -> None:
     pair(site)
     assert produce(site, [record("waits", now_ms() + WEEK_MS)]) == []
     await_waiting(site, 1)
-    command = [os.environ["OTTLA_BIN"], "topics", "alter", "later", "--delete-config", TARGET, "-B", site.bootstrap]
-    ended = subprocess.run(command, capture_output=True, text=True, timeout=LIMIT_S, check=True)
+    ended = cli.run("topics", "alter", "later", "--delete-config", TARGET, "-B", site.bootstrap)
     assert "has 1 undelivered record" in ended.stderr
     until("the warning", lambda: "retention can delete the waiting records" in site.node().log.read_text())
 

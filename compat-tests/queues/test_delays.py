@@ -1,8 +1,6 @@
 """Delay topics on one node: due times, rejected input, retention, blocked targets and permissions."""
 
 import json
-import os
-import subprocess
 from contextlib import closing
 from pathlib import Path
 
@@ -23,7 +21,7 @@ from delayed import (
     record,
 )
 
-from harness import admin_requests
+from harness import admin_requests, cli
 from harness.gauges import metrics
 from harness.seed import SEEDED
 from harness.waiting import LIMIT_S, until
@@ -33,8 +31,7 @@ GROUP, DEAD_LETTERS = "__ottla_delay.later", "errors.deadletterqueue.group.enabl
 
 
 def status(site: Site) -> tuple[int, str]:
-    command = [os.environ["OTTLA_BIN"], "status", "--bootstrap-server", site.bootstrap]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=LIMIT_S, check=False)
+    done = cli.run("status", "--bootstrap-server", site.bootstrap, code=None)
     return done.returncode, done.stdout
 
 
@@ -244,7 +241,6 @@ def test_redrive_distrusts_the_writers_of_a_delay_topic(work: Path) -> None:
         with closing(Reader(site, topic="dlq.orders")) as reader:
             assert reader.values(1) == ["forged"]
         profile = str(site.client_properties("reader"))
-        command = [os.environ["OTTLA_BIN"], "redrive", "dlq.orders", "--command-config", profile]
-        ended = subprocess.run(command, capture_output=True, text=True, timeout=LIMIT_S, check=False)
+        ended = cli.run("redrive", "dlq.orders", "--command-config", profile, code=None)
         assert ended.returncode == 1 and "User:nobody can write to later" in ended.stdout, ended
         assert site.ottla("consume", "secret", "--until", "end") == ""

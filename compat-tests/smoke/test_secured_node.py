@@ -4,7 +4,6 @@ from collections.abc import Iterator
 
 import pytest
 from confluent_kafka import KafkaError, Producer
-from confluent_kafka.admin import NewTopic
 
 from harness import load
 from harness.gauges import metrics
@@ -18,7 +17,7 @@ VALUE = b"first-order"
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
     """One node with TLS, SASL and ACLs, and one record in the topic `orders`."""
     with Site(tmp_path_factory.mktemp("site"), tls=True) as site:
-        site.admin().create_topics([NewTopic("orders", 1, 1)])["orders"].result(LIMIT_S)
+        site.create_topic("orders")
         assert produce(site.kafka()) is None
         yield site
 

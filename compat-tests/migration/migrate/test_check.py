@@ -69,7 +69,7 @@ def test_kafka_2_8(work: Path) -> None:
         assert found["inherited-settings"] == {"cleanup.policy=compact,delete": ["old"]}, found
         assert {"future-timestamps", "old-request-versions"} <= set(found) and "unchecked" not in found, found
 
-        member = Consumer({**source.settings, "group.id": "legacy", "client.id": "sarama"})
+        member = Consumer({**source.kafka(), "group.id": "legacy", "client.id": "sarama"})
         member.subscribe(["old"])
         until("a member", lambda: member.poll(0.1) is None and member.assignment())
         assert list(findings(source)["old-clients"]) == ["group legacy"]
@@ -141,19 +141,19 @@ def _compare_says_what_is_denied(login: Path, target: Side) -> None:
 def _add_users(side: Side, *names: str) -> None:
     credential = ScramCredentialInfo(ScramMechanism.SCRAM_SHA_256, 4096)
     users: list[Any] = [UserScramCredentialUpsertion(name, credential, b"pw") for name in names]
-    for added in side.admin.alter_user_scram_credentials(users).values():
+    for added in side.admin().alter_user_scram_credentials(users).values():
         added.result(LIMIT_S)
 
 
 def _allow(side: Side, kind: ResourceType, name: str, *operations: str) -> None:
     acls = [AclBinding(kind, name, ResourcePatternType.LITERAL, "User:mover", "*", AclOperation[operation],
                        AclPermissionType.ALLOW) for operation in operations]
-    for created in side.admin.create_acls(acls).values():
+    for created in side.admin().create_acls(acls).values():
         created.result(LIMIT_S)
     # Kafka's controller answers before the broker knows them.
     made = AclBindingFilter(kind, name, ResourcePatternType.LITERAL, None, None, AclOperation.ANY,
                             AclPermissionType.ANY)
-    until("the ACLs", lambda: len(side.admin.describe_acls(made).result(LIMIT_S)) == len(acls))
+    until("the ACLs", lambda: len(side.admin().describe_acls(made).result(LIMIT_S)) == len(acls))
 
 
 def test_kafka_4_4(work: Path) -> None:

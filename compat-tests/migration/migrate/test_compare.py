@@ -71,9 +71,9 @@ def _lose_offset_40(source: Side, target: Side) -> None:
     assert until("compaction", compacted)[0]["why"].startswith("1 record on one side only: removed by compaction")
     policy = ConfigEntry("cleanup.policy", "delete", incremental_operation=AlterConfigOpType.SET)
     topic = ConfigResource(ResourceType.TOPIC, "gap", incremental_configs=[policy])
-    target.admin.incremental_alter_configs([topic])[topic].result(LIMIT_S)
+    target.admin().incremental_alter_configs([topic])[topic].result(LIMIT_S)
     until("the new policy",
-          lambda: target.admin.describe_configs([topic])[topic].result()[policy.name].value == "delete")
+          lambda: target.admin().describe_configs([topic])[topic].result()[policy.name].value == "delete")
 
 
 def test_old_formats_are_compared_by_records(work: Path) -> None:
@@ -110,11 +110,11 @@ def test_a_copy_that_goes_on(work: Path) -> None:
         for nothing in (("--groups", "nobody"), ("--exclude", ".*")):
             assert "Inconclusive" in migrate(1, "compare", source, target, *nothing)
 
-        source.admin.delete_records([TopicPartition("wide", 0, 4)])[TopicPartition("wide", 0)].result(LIMIT_S)
+        source.admin().delete_records([TopicPartition("wide", 0, 4)])[TopicPartition("wide", 0)].result(LIMIT_S)
         assert "wide-0: offsets 0 to 3: deleted on the source" in migrate(0, "compare", source, target)
 
         target.write("wide", {1: rows(2)})
-        target.admin.delete_records([TopicPartition("wide", 2, 3)])[TopicPartition("wide", 2)].result(LIMIT_S)
+        target.admin().delete_records([TopicPartition("wide", 2, 3)])[TopicPartition("wide", 2)].result(LIMIT_S)
         target.commit("readers", "wide", {1: 12})
         expected = [("log-end", "wide", 1, 10), ("log-start", "wide", 2, 0), ("group-offset", "wide", 1, None)]
         assert differences(reported("compare", source, target)) == expected
@@ -136,7 +136,7 @@ def _fill(side: Side) -> None:
     side.write("wide", dict.fromkeys((5, 6, 70), [Row("large", "x" * 3_000_000)]), {"message.max.bytes": 1 << 23})
     side.commit("readers", "wide", {1: 5})
     side.create("paid")
-    producer = Producer({**side.settings, "transactional.id": "pay"})
+    producer = Producer({**side.kafka(), "transactional.id": "pay"})
     producer.init_transactions(LIMIT_S)
     for end in (producer.abort_transaction, producer.commit_transaction):
         producer.begin_transaction()

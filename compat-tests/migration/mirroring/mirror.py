@@ -1,8 +1,6 @@
 """The mirror `old` as its operator sees it, and the two clusters of a case."""
 
 import json
-import os
-import subprocess
 from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager
 from pathlib import Path
@@ -12,6 +10,7 @@ from batches import offset_of
 from proxy import Proxy
 from side import EARLIEST, Side
 
+from harness import cli
 from harness.waiting import LIMIT_S, until
 from harness.web import Site
 
@@ -33,8 +32,7 @@ class Mirror:
 
     def ottla(self, *words: object, code: int | None = 0, user: str = "admin") -> str:
         """Runs a command against the target, which must end with `code` unless that is None. Returns all it printed."""
-        ended = self._run(words, user)
-        assert code in (None, ended.returncode), f"{words}: exit code {ended.returncode}: {ended.stdout}{ended.stderr}"
+        ended = self._run(words, user, code)
         return ended.stdout + ended.stderr
 
     def order(self, *words: object, code: int | None = 0, user: str = "admin") -> str:
@@ -128,10 +126,8 @@ class Mirror:
                 theirs, ours = (side.batches(topic, partition) for side in (self.source, self.target))
                 assert ours == theirs, f"{topic}-{partition} differs at {sorted(map(offset_of, {*ours} ^ {*theirs}))}"
 
-    def _run(self, words: tuple[object, ...], user: str) -> "subprocess.CompletedProcess[str]":
-        login = ("--command-config", self.site.client_properties(user))
-        return subprocess.run([os.environ["OTTLA_BIN"], *map(str, words + login)], stdin=subprocess.DEVNULL,
-                              capture_output=True, text=True, timeout=LIMIT_S, check=False)
+    def _run(self, words: tuple[object, ...], user: str, code: int | None = None) -> cli.Result:
+        return cli.run(*words, "--command-config", self.site.client_properties(user), code=code)
 
 
 def site(work: Path, nodes: int = 1, settings: Mapping[str, str] | None = None, **security: bool) -> Site:
@@ -143,7 +139,7 @@ def site(work: Path, nodes: int = 1, settings: Mapping[str, str] | None = None, 
 def copy_of(source: Side, target: Site, lines: str | None = None) -> Iterator[Mirror]:
     """Runs the target. The mirror is not created yet. A case that fails prints what --describe says."""
     with target:
-        mirror = Mirror(source, target, lines or f"bootstrap.servers={source.settings['bootstrap.servers']}")
+        mirror = Mirror(source, target, lines or f"bootstrap.servers={source.kafka()['bootstrap.servers']}")
         try:
             yield mirror
         except Exception:

@@ -8,10 +8,11 @@ from concurrent.futures import Future
 from typing import Any, NamedTuple, TypeVar
 
 from batches import next_offset, split
-from confluent_kafka import OFFSET_BEGINNING, OFFSET_STORED, Consumer, KafkaError, Producer, TopicPartition
-from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions, NewTopic
+from confluent_kafka import OFFSET_BEGINNING, OFFSET_STORED, KafkaError, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, NewPartitions
 
 from harness.broker import Broker
+from harness.fixture import ClusterFixture, read_to_end, try_produce
 from harness.raw_client import RawClient
 from harness.waiting import LIMIT_S, until
 
@@ -50,20 +51,20 @@ def done(futures: Mapping[Any, "Future[Any]"]) -> list[Any]:
     return [future.result(LIMIT_S) for future in futures.values()]
 
 
-class Side:
+class Side(ClusterFixture):
     """The nodes of Ottla or Kafka, and the settings with which librdkafka reaches them."""
 
-    def __init__(self, nodes: Sequence[Broker], login: Mapping[str, Any] | None = None) -> None:
-        self.nodes = nodes
-        self.settings: dict[str, Any] = {"bootstrap.servers": ",".join(node.bootstrap for node in nodes), **CLIENT,
-                                         **(login or {})}
-        self._admin: AdminClient | None = None
+    # A producer sends when it is flushed, as one batch for each partition.
+    producer_settings = {"linger.ms": 10_000}
 
-    @property
+    def __init__(self, nodes: Sequence[Broker], login: Mapping[str, Any] | None = None) -> None:
+        super().__init__(",".join(node.bootstrap for node in nodes), settings={**CLIENT, **(login or {})})
+        self.nodes = nodes
+
     def admin(self) -> AdminClient:
         """A client that lives until the next is asked for, and so knows nothing of a node's earlier life."""
-        self._admin = AdminClient(self.settings)
-        return self._admin
+        self.close()
+        return super().admin()
 
     def close(self) -> None:
         """Ends its client."""
@@ -72,33 +73,21 @@ class Side:
     def create(self, topic: str, partitions: int = 1, settings: Mapping[str, str] | None = None,
                replicas: list[list[int]] | None = None) -> None:
         """Creates a topic, by default with a replica on every node, and waits until it is served."""
-        places: dict[str, Any] = {"replica_assignment": replicas} if replicas else {
-            "replication_factor": len(self.nodes)}
-        done(self.admin.create_topics([NewTopic(topic, partitions, config=dict(settings or {}), **places)]))
+        self.create_topic(topic, partitions, replicas or len(self.nodes), settings)
         self.ends(topic)
 
     def grow(self, topic: str, partitions: int) -> None:
         """Adds partitions up to this count."""
-        done(self.admin.create_partitions([NewPartitions(topic, partitions)]))
+        done(self.admin().create_partitions([NewPartitions(topic, partitions)]))
         until(f"{partitions} partitions of {topic}", lambda: len(self.ends(topic)) == partitions)
 
     def delete(self, topic: str) -> None:
         """Deletes a topic."""
-        done(self.admin.delete_topics([topic], operation_timeout=LIMIT_S))
+        done(self.admin().delete_topics([topic], operation_timeout=LIMIT_S))
 
     def delete_before(self, topic: str, offset: int) -> None:
         """Deletes records of partition 0."""
-        done(self.admin.delete_records([TopicPartition(topic, 0, offset)]))
-
-    def alter(self, topic: str, key: str, value: str | None) -> None:
-        """Sets a setting of a topic, or removes it."""
-        entry = ConfigEntry(key, value, incremental_operation=AlterConfigOpType.SET if value else
-                            AlterConfigOpType.DELETE)
-        done(self.admin.incremental_alter_configs([ConfigResource("topic", topic, incremental_configs=[entry])]))
-
-    def producer(self, settings: Mapping[str, Any] | None = None) -> Producer:
-        """A producer that sends when it is flushed, as one batch for each partition."""
-        return Producer({**self.settings, "linger.ms": 10_000, **(settings or {})})
+        done(self.admin().delete_records([TopicPartition(topic, 0, offset)]))
 
     def transaction(self, name: str) -> Producer:
         """A producer that has begun a transaction, which does not time out."""
@@ -113,23 +102,12 @@ class Side:
 
     def read(self, topic: str, group: str | None = None) -> list[Record]:
         """The committed records from the start, or from where a group is."""
-        consumer = Consumer({**self.settings, "group.id": group or "unused", "enable.auto.commit": False,
-                             "enable.partition.eof": True, "check.crcs": True, "fetch.wait.max.ms": 20,
-                             "auto.offset.reset": "earliest"})
-        left = set(until(topic, lambda: consumer.list_topics(topic, LIMIT_S).topics[topic].partitions))
-        consumer.assign([TopicPartition(topic, one, OFFSET_STORED if group else OFFSET_BEGINNING) for one in left])
-        records: list[Record] = []
-        while left:
-            for it in until(f"the end of {topic}", lambda: consumer.consume(10_000, 0.05)):
-                if error := it.error():
-                    assert error.code() == KafkaError._PARTITION_EOF, error
-                    left.discard(it.partition())
-                else:
-                    # Without a timestamp, it is 0 or -1 by the format.
-                    records.append(Record(it.partition(), it.offset(), it.key(), it.value(), max(it.timestamp()[1], 0),
-                                          it.headers()))
-        consumer.close()
-        return sorted(records, key=lambda record: record[:2])
+        consumer = self.consumer(group or "unused", enable_partition_eof=True, auto_offset_reset="earliest")
+        found = until(topic, lambda: consumer.list_topics(topic, LIMIT_S).topics[topic].partitions)
+        consumer.assign([TopicPartition(topic, one, OFFSET_STORED if group else OFFSET_BEGINNING) for one in found])
+        # Without a timestamp, it is 0 or -1 by the format.
+        return [Record(it.partition(), it.offset(), it.key(), it.value(), max(it.timestamp()[1], 0), it.headers())
+                for it in read_to_end(consumer, topic, len(found))]
 
     def values(self, topic: str) -> list[str]:
         """The values of the committed records."""
@@ -138,8 +116,8 @@ class Side:
     def connect(self, address: str | None = None) -> RawClient:
         """A connection to this address, or to a node that runs."""
         client = RawClient(address or next(node.bootstrap for node in self.nodes if node.alive()))
-        user = self.settings.get("sasl.username")
-        return client.authenticate(user, self.settings["sasl.password"]) if user else client
+        user = self.kafka().get("sasl.username")
+        return client.authenticate(user, self.kafka()["sasl.password"]) if user else client
 
     def topics(self) -> set[str]:
         """The names of all that are not internal."""
@@ -267,14 +245,10 @@ def send(producer: Producer, topic: str, values: Iterable[str | bytes | None], p
 def attempt(producer: Producer, topic: str, values: Iterable[str | bytes | None], partition: int = 0,
             **fields: Any) -> list[KafkaError]:
     """Sends records. Returns the errors."""
-    outcomes: list[KafkaError | None] = []
     # librdkafka would look for the topic only after a second.
     producer.list_topics(topic, LIMIT_S)
-    for value in values:
-        producer.produce(topic, value, partition=partition, on_delivery=lambda error, _: outcomes.append(error),
-                         **fields)
-    assert producer.flush(LIMIT_S) == 0, f"{topic}-{partition} does not answer"
-    return [error for error in outcomes if error]
+    reports = try_produce(producer, topic, ({"value": value, "partition": partition, **fields} for value in values))
+    return [report.error() for report in reports if report.error()]
 
 
 def _sound(answer: Any) -> Any:

@@ -57,7 +57,7 @@ def test_acls_and_quotas_follow(work: Path) -> None:
 
 
 def _writers(side: Side) -> set[str]:
-    acls = side.admin.describe_acls(AclBindingFilter("TOPIC", "orders", "LITERAL", None, None, "WRITE", "ANY"))
+    acls = side.admin().describe_acls(AclBindingFilter("TOPIC", "orders", "LITERAL", None, None, "WRITE", "ANY"))
     return {acl.principal.removeprefix("User:") for acl in acls.result(LIMIT_S)}
 
 

@@ -24,7 +24,7 @@ def test_batch_above_every_limit(work: Path) -> None:
             source.write("large", 1, partition)
             send(source.producer({"message.max.bytes": 2 * LARGE_BYTES}), "large", [bytes(LARGE_BYTES)], partition)
             source.write("large", 1, partition)
-        source.alter("large", "max.message.bytes", "1000")
+        source.alter_configs("large", {"max.message.bytes": "1000"})
         mirror.start()
         target.replicate("large")
         mirror.await_level("large")

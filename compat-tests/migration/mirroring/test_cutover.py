@@ -89,7 +89,7 @@ def test_open_transactions_hold_the_stop(work: Path) -> None:
         source.commit("billing", "orders", Commit(0))
         with_records, with_offsets = source.transaction("records"), source.transaction("offsets")
         send(with_records, "orders", ["open"])
-        member = Consumer({**source.settings, "group.id": "billing"})
+        member = Consumer({**source.kafka(), "group.id": "billing"})
         with_offsets.send_offsets_to_transaction([TopicPartition("orders", 0, 2)], member.consumer_group_metadata())
         member.close()
         mirror.start()

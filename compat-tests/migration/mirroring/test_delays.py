@@ -50,13 +50,13 @@ def test_delivery_ended_before_the_failure(work: Path) -> None:
     with stage(work, theirs) as (source, target, mirror):
         start_delivery(mirror)
         mirror.stop("--force")
-        source.alter("later", TARGET, None)
+        source.alter_configs("later", {TARGET: None})
         back = reverse(mirror, theirs)
         back.order("--failback")
         back.begin_stop()
         back.await_obstacle("is not copied back")
         assert not source.configs("later").get(TARGET)
-        target.alter("later", TARGET, None)
+        target.alter_configs("later", {TARGET: None})
         back.stop()
 
 
@@ -85,7 +85,7 @@ def test_cursor_beyond_the_copy(work: Path) -> None:
         start_delivery(mirror)
         mirror.pause("later")
         deliver(source, "second")
-        source.alter("later", "ottla.delay.ms", "1")
+        source.alter_configs("later", {"ottla.delay.ms": "1"})
 
         def first_span() -> int:
             deliver(source, str(source.ends("later")))

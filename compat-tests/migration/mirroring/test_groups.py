@@ -52,7 +52,7 @@ def test_group_on_both_sides(work: Path) -> None:
         mirror.await_obstacle("has members in this cluster")
         mirror.define("--alter", "groups.exclude=active")
         mirror.await_obstacle("is 8 in this cluster")
-        done(target.admin.delete_consumer_groups(["gone"]))
+        done(target.admin().delete_consumer_groups(["gone"]))
         mirror.stop()
         assert [target.position(group, "orders") for group in ("active", "gone")] == [3, 4]
         assert until("the next record", lambda: active.poll(0.1)).offset() == 3
@@ -75,7 +75,7 @@ def test_offsets_move_back(work: Path) -> None:
         source.commit("unseen", "orders", Commit(2))
         target.nodes[0].start()
         until("three groups", lambda: (mirror.describe()["sync"] or {}).get("groups") == 3)
-        done(source.admin.delete_consumer_groups(["deleted"]))
+        done(source.admin().delete_consumer_groups(["deleted"]))
         until("two groups", lambda: mirror.describe()["sync"]["groups"] == 2)
         source.commit("deleted", "orders", Commit(3))
         mirror.stop()
@@ -153,7 +153,7 @@ def test_offset_of_an_empty_partition(work: Path) -> None:
         source.commit("billing", "orders", Commit(0))
         mirror.start()
         until("the offset", lambda: target.position("billing", "orders") == 0)
-        done(source.admin.delete_consumer_groups(["billing"]))
+        done(source.admin().delete_consumer_groups(["billing"]))
         mirror.stop()
         until("the deletion", lambda: target.position("billing", "orders") == -1)
 
@@ -179,7 +179,7 @@ def test_committed_epochs(work: Path) -> None:
 
 def _member(side: Side, group: str, count: int) -> Consumer:
     """A member that has read so many records of `orders`, and has committed that."""
-    member = Consumer({**side.settings, "group.id": group, "auto.offset.reset": "earliest", "fetch.wait.max.ms": 20,
+    member = Consumer({**side.kafka(), "group.id": group, "auto.offset.reset": "earliest", "fetch.wait.max.ms": 20,
                        "enable.auto.commit": False})
     member.subscribe(["orders"])
     for _ in range(count):

@@ -36,7 +36,7 @@ def test_every_shape_of_record(work: Path) -> None:
         source.create("shapes", len(CODECS))
         source.create("stamped", settings={"message.timestamp.type": "LogAppendTime"})
         source.write("stamped", 3)
-        source.alter("stamped", "compression.type", "gzip")
+        source.alter_configs("stamped", {"compression.type": "gzip"})
         for partition, codec in enumerate(CODECS):
             producer = source.producer({"compression.type": codec})
             for it in map(sample, range(40)):
@@ -46,7 +46,7 @@ def test_every_shape_of_record(work: Path) -> None:
         mirror.start()
         mirror.await_same("shapes", "stamped")
         assert target.ends("shapes") == [40] * len(CODECS) and target.read("shapes") == source.read("shapes")
-        ids = [str(done(side.admin.describe_topics(TopicCollection(["shapes"])))[0].topic_id)
+        ids = [str(done(side.admin().describe_topics(TopicCollection(["shapes"])))[0].topic_id)
                for side in (source, target)]
         assert ids[0] == ids[1], ids
 
@@ -61,8 +61,8 @@ def test_topics_and_settings_follow(work: Path) -> None:
         copied = target.configs("orders")
         assert (copied["retention.ms"], copied["max.message.bytes"]) == ("-1", "5000") and copied["flush.ms"] != "7"
         mirror.await_notice("flush.ms", topic="orders")
-        source.alter("orders", "max.message.bytes", None)
-        source.alter("orders", "cleanup.policy", "compact,delete")
+        source.alter_configs("orders", {"max.message.bytes": None})
+        source.alter_configs("orders", {"cleanup.policy": "compact,delete"})
         source.grow("orders", 3)
         send(source.producer(), "orders", ["value"], 2, key="key")
         source.create("later")

@@ -193,7 +193,7 @@ def test_acls_after_the_last_stop(work: Path) -> None:
 
 def _acls(side: Side, user: str) -> list[AclBindingFilter]:
     chosen = AclBindingFilter("ANY", None, "ANY", f"User:{user}", None, "ANY", "ANY")
-    return list(side.admin.describe_acls(chosen).result(LIMIT_S))
+    return list(side.admin().describe_acls(chosen).result(LIMIT_S))
 
 
 def test_what_cannot_be_copied(work: Path) -> None:
@@ -299,7 +299,7 @@ def test_settings_of_other_brokers(work: Path) -> None:
                 "redpanda.iceberg.mode": "disabled", "confluent.tier.enable": "False"}
     with site(work) as only, closing(Side(only.nodes)) as side:
         side.create("moved", 1, harmless)
-        side.alter("moved", "retention.ms", "1000")
+        side.alter_configs("moved", {"retention.ms": "1000"})
         assert harmless.items() <= side.configs("moved").items()
         rejected = {"redpanda.remote.read=true": "remote.storage.enable", "write.caching=true": "ottla.ack.from.memory",
                     "message.format.version=3.0": "Unknown topic config name"}
@@ -307,5 +307,5 @@ def test_settings_of_other_brokers(work: Path) -> None:
             assert words in only.ottla("topics", "create", "other", "--config", setting, code=1)
         only.ottla("configs", "set", "--cluster", "ottla.old.request.versions.enable=true")
         old = [NewTopic("old", 1, 1, config={"message.format.version": "3.0"})]
-        until("the setting takes effect", lambda: not side.admin.create_topics(old)["old"].exception(LIMIT_S))
+        until("the setting takes effect", lambda: not side.admin().create_topics(old)["old"].exception(LIMIT_S))
         assert side.configs("old")["message.format.version"] == "3.0"

@@ -7,10 +7,9 @@ from pathlib import Path
 
 from batches import MAGIC, codec_of
 from confluent_kafka import ShareConsumer
-from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
 from test_logs import EAGER, miss_a_tombstone
 from mirror import Mirror, copy_of, site
-from side import Record, Side, done, send
+from side import Record, Side, send
 from test_source import make_topics_again
 from traffic import MirrorClients
 
@@ -54,7 +53,7 @@ def old_formats(mirror: Mirror) -> None:
     mirror.order("--start", "--topics", "live")
     for magic, version in FORMATS.items():
         for topic, records in written.items():
-            source.alter(topic, "message.format.version", version)
+            source.alter_configs(topic, {"message.format.version": version})
             for codec in range(len(OLD_CODECS)):
                 until(f"a batch of v{magic}", lambda: _write_old(source, topic, codec, records) == magic)
         mirror.await_level("live")
@@ -85,8 +84,7 @@ def share_groups_go_on(mirror: Mirror) -> None:
     source, target, jobs = mirror.source, mirror.target, 1000
     for group in ("done", "lagging"):
         source.create(group)
-        setting = ConfigEntry("share.auto.offset.reset", "earliest", incremental_operation=AlterConfigOpType.SET)
-        done(source.admin.incremental_alter_configs([ConfigResource("group", group, incremental_configs=[setting])]))
+        source.alter_configs(group, {"share.auto.offset.reset": "earliest"}, "group")
         send(source.producer({"batch.num.messages": 100}), group, ["job"] * jobs)
         assert _work_off(source, group, jobs - 1) == list(range(jobs))
     source.write("lagging", 3)
@@ -105,7 +103,7 @@ def share_groups_go_on(mirror: Mirror) -> None:
 def _work_off(side: Side, name: str, last: int) -> list[int]:
     """The offsets that the share group of a topic's name accepts, up to the `last`."""
     offsets: list[int] = []
-    with ShareConsumer({"bootstrap.servers": side.settings["bootstrap.servers"], "group.id": name}) as consumer:
+    with ShareConsumer({"bootstrap.servers": side.kafka()["bootstrap.servers"], "group.id": name}) as consumer:
         consumer.subscribe([name])
 
         def has_last() -> bool:

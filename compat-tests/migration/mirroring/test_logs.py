@@ -51,7 +51,7 @@ def test_overtaken_by_retention(work: Path) -> None:
             until("an answer of the source", lambda: mirror.progress("orders")["lag"] == 0)
             mirror.pause("orders")
             source.write("orders", 5)
-            source.alter("orders", "retention.ms", "1")
+            source.alter_configs("orders", {"retention.ms": "1"})
             until("retention", lambda: source.ends("orders", EARLIEST) == [end])
             mirror.order("--resume")
             mirror.await_failure("orders", f"deleted offsets {end - 5} to {end - 1}")

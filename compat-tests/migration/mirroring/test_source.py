@@ -24,7 +24,7 @@ def test_lost_page_cache(work: Path) -> None:
             source.write(topic, 3, value="kept")
         mirror.start()
         target.replicate(*topics)
-        target.alter("lenient", "mirror.unclean.leader.election.enable", "true")
+        target.alter_configs("lenient", {"mirror.unclean.leader.election.enable": "true"})
         (node,) = source.nodes
         node.signal(signal.SIGSTOP)
         shutil.copytree(node.data, work / "synced", ignore=shutil.ignore_patterns("*.sock"))
@@ -91,7 +91,7 @@ def make_topics_again(mirror: Mirror) -> None:
     for topic in topics:
         source.delete(topic)
         # With ZooKeeper the name is taken for a little longer.
-        until("the name", lambda: not source.admin.create_topics([NewTopic(topic, 1, 1)])[topic].exception(LIMIT_S))
+        until("the name", lambda: not source.admin().create_topics([NewTopic(topic, 1, 1)])[topic].exception(LIMIT_S))
         until("the new topic", lambda: source.ends(topic) == [0])
         for _batch in range(2):
             source.write(topic, 3, value="new")

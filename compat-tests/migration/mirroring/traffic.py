@@ -164,7 +164,7 @@ def _ends(end: Callable[[float], None]) -> bool:
 
 
 def _consume(worker: Worker) -> None:
-    consumer = Consumer({**worker.side.settings, "group.id": worker.name, "auto.offset.reset": "earliest",
+    consumer = Consumer({**worker.side.kafka(), "group.id": worker.name, "auto.offset.reset": "earliest",
                          "auto.commit.interval.ms": 200, "heartbeat.interval.ms": 500, "check.crcs": True})
     consumer.subscribe(list(TOPICS))
     while not worker.ending.is_set():

@@ -1,11 +1,10 @@
 """A directory with every kind of file, and the commands that apply and export it."""
 
 import json
-import os
-import subprocess
 from pathlib import Path
 from typing import Any
 
+from harness import cli
 from harness.web import Site
 
 COMMAND_LIMIT_S = 600
@@ -45,11 +44,8 @@ def read(directory: Path) -> dict[str, str]:
     return {str(file.relative_to(directory)): file.read_text() for file in directory.rglob("*") if file.is_file()}
 
 
-def ottla(*words: str | Path, code: int = 0) -> subprocess.CompletedProcess[str]:
-    done = subprocess.run([os.environ["OTTLA_BIN"], *words], stdin=subprocess.DEVNULL, capture_output=True, text=True,
-                          timeout=COMMAND_LIMIT_S, check=False)
-    assert done.returncode == code, f"{done.stdout[-3000:]}{done.stderr}"
-    return done
+def ottla(*words: str | Path, code: int = 0) -> cli.Result:
+    return cli.run(*words, code=code, timeout=COMMAND_LIMIT_S)
 
 
 def run(site: Site, *words: str | Path, code: int = 0, user: str = "admin") -> str:

@@ -1,8 +1,6 @@
 """What the tests of topic policies share."""
 
 import json
-import os
-import subprocess
 from collections.abc import Mapping
 from concurrent.futures import Future
 from typing import Any
@@ -10,7 +8,7 @@ from typing import Any
 import pytest
 from confluent_kafka import KafkaError, KafkaException
 
-from harness import admin_requests
+from harness import admin_requests, cli
 from harness.waiting import LIMIT_S, until
 from harness.web import Site
 
@@ -57,6 +55,4 @@ def violates(futures: Futures, *words: str) -> None:
 
 def output(site: Site, *words: str) -> str:
     """The standard output of a command, whatever its exit code."""
-    command = [os.environ["OTTLA_BIN"], *words, "--bootstrap-server", site.bootstrap]
-    return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=LIMIT_S,
-                          check=False).stdout
+    return cli.ottla(*words, "--bootstrap-server", site.bootstrap, code=None)

@@ -1,9 +1,9 @@
 """The load under which a runbook is followed, and the count of its records."""
 
-from confluent_kafka import Consumer, TopicPartition
-from machines import LIMIT_S, Site, expect
+from machines import Site, expect
 
 from harness import load
+from harness.fixture import ClusterFixture
 
 TOPIC = "orders"
 PARTITIONS = 3
@@ -49,17 +49,12 @@ def expect_records(bootstrap: str, least: list[int], topic: str = TOPIC) -> int:
 
 def commit(bootstrap: str, offset: int) -> None:
     """Commits this offset of partition 0 for the group `readers`."""
-    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "readers"})
-    consumer.commit(offsets=[TopicPartition(TOPIC, 0, offset)], asynchronous=False)
-    consumer.close()
+    ClusterFixture(bootstrap).commit_offsets("readers", TOPIC, {0: offset})
 
 
 def committed(bootstrap: str) -> int:
     """The offset of partition 0 that the group `readers` has committed."""
-    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "readers"})
-    offset: int = consumer.committed([TopicPartition(TOPIC, 0)], LIMIT_S)[0].offset
-    consumer.close()
-    return offset
+    return ClusterFixture(bootstrap).committed_offsets("readers", TOPIC)[0]
 
 
 def await_full_strength(site: Site) -> None:

@@ -9,8 +9,9 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
+from harness import cli
 from harness.broker import Broker, Target, free_ports
-from harness.waiting import LIMIT_S, until
+from harness.waiting import until
 from harness.web import Site
 
 COMMANDS = ("topics produce consume groups configs acls users roles status clients refusals api-versions cluster-id "
@@ -19,9 +20,7 @@ COMMANDS = ("topics produce consume groups configs acls users roles status clien
 
 def _ottla(*words: str, code: int = 0, **variables: str) -> str:
     """The output of a command, or its errors if `code` is not 0. It has only these variables."""
-    ended = subprocess.run([os.environ["OTTLA_BIN"], *words], env=variables, stdin=subprocess.DEVNULL,
-                           capture_output=True, text=True, timeout=LIMIT_S, check=False)
-    assert ended.returncode == code, f"ottla {' '.join(words)}: exit code {ended.returncode}: {ended.stderr}"
+    ended = cli.run(*words, code=code, env=variables)
     return ended.stderr if code else ended.stdout
 
 

@@ -1,19 +1,15 @@
 """`ottla dump` on the nodes of a cluster."""
 
-import os
 import re
-import subprocess
 from pathlib import Path
 
-from harness import load
+from harness import cli, load
 from harness.broker import Broker
 from harness.cluster import Cluster
-from harness.waiting import LIMIT_S
 
 
-def ottla(*words: str | Path) -> subprocess.CompletedProcess[str]:
-    return subprocess.run([os.environ["OTTLA_BIN"], *words], capture_output=True, text=True, timeout=LIMIT_S,
-                          check=False)
+def ottla(*words: str | Path) -> cli.Result:
+    return cli.run(*words, code=None)
 
 
 def dumped_logs(node: Broker, topic: str) -> list[str]:
@@ -27,9 +23,7 @@ def test_dump_without_metadata(work: Path) -> None:
     with Cluster(work, 1, brokers=1) as cluster:
         for topic in ("orders", "other"):
             load.create_topic(cluster.bootstrap, topic, 1, replicas=2)
-            sent = subprocess.run([os.environ["OTTLA_BIN"], "produce", topic, "--bootstrap-server", cluster.bootstrap],
-                                  input=b"record\n", timeout=LIMIT_S, check=False)
-            assert sent.returncode == 0
+            cli.run("produce", topic, "--bootstrap-server", cluster.bootstrap, given="record\n")
         described = ottla("topics", "--describe", "--topic", "orders", "--bootstrap-server", cluster.bootstrap).stdout
         (topic_id,) = re.findall(r"TopicId: (\S+)", described)
     controller, broker = cluster.nodes

@@ -15,8 +15,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from confluent_kafka import Consumer, Producer, TopicPartition
-from confluent_kafka.admin import NewPartitions, NewTopic, OffsetSpec
+from confluent_kafka import Producer, TopicPartition
+from confluent_kafka.admin import NewPartitions, OffsetSpec
 
 from harness.report import Report, Unavailable
 from harness.waiting import LIMIT_S, until
@@ -27,13 +27,6 @@ QUICK = {"group.initial.rebalance.delay.ms": "0", "offsets.topic.num.partitions"
 Process = subprocess.Popen[bytes]
 
 
-def create(site: Site, topic: str, partitions: int = 1, **settings: str) -> None:
-    """Creates a topic on all nodes; an underscore in the name of a setting stands for a dot."""
-    config = {name.replace("_", "."): value for name, value in settings.items()}
-    site.admin().create_topics([NewTopic(topic, partitions, len(site.nodes), config=config)])[topic].result(LIMIT_S)
-    until(f"topic {topic}", lambda: topic in site.admin().list_topics(timeout=LIMIT_S).topics)
-
-
 def ends(site: Site, topic: str) -> list[int]:
     """The end offset of each partition."""
     count = len(site.admin().list_topics(topic, timeout=LIMIT_S).topics[topic].partitions)
@@ -41,35 +34,19 @@ def ends(site: Site, topic: str) -> list[int]:
     return [found[name].result(LIMIT_S).offset for name in sorted(found, key=lambda name: name.partition)]
 
 
-def stored(site: Site, topic: str) -> list[Any]:
-    """All messages of a topic without transactions, by partition and offset."""
-    last = ends(site, topic)
-    consumer = Consumer({**site.kafka(), "group.id": "witness", "enable.auto.commit": False, "fetch.wait.max.ms": 10})
-    consumer.assign([TopicPartition(topic, index, 0) for index in range(len(last))])
-    messages = consumer.consume(sum(last), LIMIT_S) if sum(last) else []
-    consumer.close()
-    return sorted(messages, key=lambda message: (message.partition(), message.offset()))
-
-
 def values(site: Site, topic: str) -> list[bytes | None]:
     """The values of `stored`."""
-    return [message.value() for message in stored(site, topic)]
+    return [message.value() for message in site.consume(topic)]
 
 
 def write(site: Site, topic: str, records: list[dict[str, Any]]) -> None:
     """Stores records that are given as the arguments of `Producer.produce`."""
-    producer = Producer({**site.kafka(), "partitioner": "murmur2", "enable.idempotence": False})
-    for record in records:
-        producer.produce(topic, **record)
-    assert producer.flush(LIMIT_S) == 0
+    site.produce(topic, records, partitioner="murmur2", enable_idempotence=False)
 
 
 def committed(site: Site, group: str, topic: str) -> int:
     """The offset of a group in partition 0; negative if it has none."""
-    consumer = Consumer({**site.kafka(), "group.id": group})
-    offset = consumer.committed([TopicPartition(topic, 0)], LIMIT_S)[0].offset
-    consumer.close()
-    return int(offset)
+    return site.committed_offsets(group, topic)[0]
 
 
 @contextmanager
@@ -103,20 +80,20 @@ def test_produce_lines(work: Path) -> None:
     """Keys, headers, tombstones and codecs; files as people save them; a line is sent without waiting for the next."""
     with Site(work) as site:
         for topic in ("keyed", "by-librdkafka"):
-            create(site, topic, 5)
+            site.create_topic(topic, 5)
         keys = [f"key-{number}" for number in range(40)]
         site.ottla("produce", "keyed", "-K", r"\t", "-H", "a=1=2", "-H", "a=",
                    given="".join(f"{key}\tv\tw\n" for key in keys).encode())
         headers = [("a", b"1=2"), ("a", b"")]
         write(site, "by-librdkafka", [{"key": key, "value": "v\tw", "headers": headers} for key in keys])
-        ours, theirs = ([(it.partition(), it.key(), it.value(), it.headers()) for it in stored(site, topic)]
+        ours, theirs = ([(it.partition(), it.key(), it.value(), it.headers()) for it in site.consume(topic)]
                         for topic in ("keyed", "by-librdkafka"))
         assert ours == theirs and len(ours) == 40
         site.ottla("produce", "new", "--key", "k", given=b"\xff\x00\xe9 \n")
         site.ottla("produce", "new", "--tombstones", given=b"gone\n")
         site.ottla("produce", "new", "--tombstones", "-K", ":", given=b"a:\n:b\n")
         site.ottla("produce", "new", "--exact", given=b"\n a \r\n")
-        assert [(it.key(), it.value()) for it in stored(site, "new")] == [
+        assert [(it.key(), it.value()) for it in site.consume("new")] == [
             (b"k", b"\xff\x00\xe9 "), (b"gone", None), (b"a", None), (b"", b"b"), (None, b""), (None, b" a \r")]
         saved = [text.encode(encoding) for text in ("one\nZoë\n", "one \r\n\r\nZoë\t")
                  for encoding in ("utf-8", "utf-8-sig", "utf-16")]
@@ -125,7 +102,7 @@ def test_produce_lines(work: Path) -> None:
             site.ottla("produce", "saved", "--file", str(work / "saved.txt"), "--compression", codec)
         assert values(site, "saved") == [b"one", "Zoë".encode()] * 6
         assert site.ottla("consume", "saved", "--until", "end") == "one\nZoë\n" * 6
-        create(site, "typed")
+        site.create_topic("typed")
         with running(site, "produce", "typed") as producer:
             send(producer, b"a\n")
             until("the first line", lambda: ends(site, "typed") == [1])
@@ -137,8 +114,8 @@ def test_produce_errors(work: Path) -> None:
     """An error names its line and counts what is stored. Batches fit a small limit, also one that may not be seen."""
     with Site(work, settings={"auto.create.topics.enable": "false"}, secured=True) as site:
         for topic in ("small", "blind", "plain"):
-            create(site, topic, max_message_bytes="1000")
-        create(site, "compacted", cleanup_policy="compact")
+            site.create_topic(topic, max_message_bytes="1000")
+        site.create_topic("compacted", cleanup_policy="compact")
         site.allow("nobody", "WRITE", "TOPIC", "blind")
         for topic, user in (("small", "admin"), ("blind", "nobody")):
             said = site.ottla("produce", topic, user=user, given=numbered(500) + b"x" * 2000 + b"\nlater\n", code=1)
@@ -165,7 +142,7 @@ def test_json_loses_nothing(work: Path) -> None:
     """`consume --json | produce --json` makes a copy, and lines that people write keep their numbers."""
     with Site(work) as site:
         for topic, partitions in (("source", 3), ("copy", 3), ("narrow", 1)):
-            create(site, topic, partitions)
+            site.create_topic(topic, partitions)
         fields = [None, b"", b"null", b"\xff\x00", 'Zoë "\\\n\x1b\u202e '.encode(), b'{"id": 9223372036854775807}']
         headers = [("b", None), ("a", b""), ("b", b"\xfe"), ("", b"text")]
         pairs = [(key, value) for key in fields for value in fields]
@@ -174,7 +151,7 @@ def test_json_loses_nothing(work: Path) -> None:
                                 "timestamp": now_ms - at * 7919 % 1000} for at, (key, value) in enumerate(pairs)])
         lines = site.ottla("consume", "source", "--until", "end", "--json")
         site.ottla("produce", "copy", "--json", given=lines.encode())
-        source, copy = ([(it.partition(), it.timestamp(), it.key(), it.value(), it.headers()) for it in stored(site, t)]
+        source, copy = ([(it.partition(), it.timestamp(), it.key(), it.value(), it.headers()) for it in site.consume(t)]
                         for t in ("source", "copy"))
         assert source == copy and len(copy) == len(pairs)
         assert {"topic": "source", "partition": 0, "offset": 0, "timestamp": now_ms, "key": None, "value": None,
@@ -184,7 +161,7 @@ def test_json_loses_nothing(work: Path) -> None:
         site.ottla("produce", "narrow", "--json", "--ignore-partitions", given=lines.encode())
         assert ends(site, "narrow") == [len(pairs)]
         site.ottla("produce", "typed", "--json", given=b'{"key":9223372036854775807, "value":{"a": 1.10}}')
-        assert [(it.key(), it.value()) for it in stored(site, "typed")] == [(b"9223372036854775807", b'{"a": 1.10}')]
+        assert [(it.key(), it.value()) for it in site.consume("typed")] == [(b"9223372036854775807", b'{"a": 1.10}')]
         # confluent-kafka takes only text as the name of a header.
         odd = '"headers":[{"key_base64":"/w==","value":null}]}\n'
         site.ottla("produce", "typed", "--json", given=f'{{"value":1,{odd}'.encode())
@@ -197,7 +174,7 @@ def test_consume_ranges(work: Path) -> None:
         def read(*words: str, topic: str = "hours") -> str:
             return " ".join(site.ottla("consume", topic, *words).split())
 
-        create(site, "hours", 2)
+        site.create_topic("hours", 2)
         now_ms = int(time.time() * 1000)
         times = [now_ms - (9 - at) * 3_600_000 - 1_800_000 for at in range(10)]
         write(site, "hours", [{"value": str(at), "partition": 0, "timestamp": ms} for at, ms in enumerate(times)])
@@ -213,7 +190,7 @@ def test_consume_ranges(work: Path) -> None:
             == "1970-01-01T00:00:01Z|1:0|a=1,b=null|k|null"
         assert "partition 2 does not exist" in site.ottla("consume", "hours", "-p", "2", code=1)
         assert "--from yesterday: expected" in site.ottla("consume", "hours", "--from", "yesterday", code=2)
-        create(site, "ledger")
+        site.create_topic("ledger")
         producer = Producer({**site.kafka(), "transactional.id": "teller"})
         producer.init_transactions(LIMIT_S)
         for batch, end in ((["a", "b"], producer.commit_transaction), (["x"] * 40, producer.abort_transaction),
@@ -268,7 +245,7 @@ def test_consume_ends(work: Path) -> None:
 def test_consume_follows(work: Path) -> None:
     """A consumer and a producer go on through a restart; the consumer finds a new partition."""
     with Site(work) as site:
-        create(site, "t")
+        site.create_topic("t")
         with running(site, "consume", "t", "-b") as consumer, running(site, "produce", "t", "-p", "0") as producer:
             send(producer, b"before\n")
             assert line_of(consumer.stdout) == b"before"
@@ -288,7 +265,7 @@ def test_consume_follows(work: Path) -> None:
 def test_records_through_failovers(work: Path) -> None:
     """Every line is stored and printed once, in the order of its key, while each of three nodes is killed."""
     with Site(work, nodes=3) as site:
-        create(site, "t", 6)
+        site.create_topic("t", 6)
         with running(site, "consume", "t", "-b", "-k") as consumer, running(site, "produce", "t", "-K\t") as source:
             for node in site.nodes:
                 lines = [f"{number % 20}\t{node.port}-{number}".encode() for number in range(2000)]
@@ -324,7 +301,7 @@ def test_consume_beside_kcat(work: Path, report: Report) -> None:
     with Site(work) as site:
         ottla, at = os.environ["OTTLA_BIN"], f"--bootstrap-server={site.bootstrap}"
         for codec in ("none", "zstd"):
-            create(site, codec, 6)
+            site.create_topic(codec, 6)
             measure(f"produce-{codec}", ottla, "produce", codec, "--file", str(lines), "-z", codec, at)
             # With its defaults, librdkafka rests for a second whenever its queue is full.
             kcat = ("kcat", "-Cq", "-X", "queued.min.messages=10000000", "-X", "queued.max.messages.kbytes=2000000")

@@ -10,17 +10,13 @@ from typing import Any
 
 import pytest
 from confluent_kafka import Consumer, Producer
-from confluent_kafka.admin import AdminClient, NewTopic
+from confluent_kafka.admin import AdminClient
 from harness.refused import paste, produce, refusal, settings_of
 from harness.teller import Teller
 from harness.waiting import LIMIT_S, until
 from harness.web import SCRAM_USER, Site, Web, basic
 
 SMALL = {"transaction.state.log.num.partitions": "1", "offsets.topic.num.partitions": "1"}
-
-
-def _create(site: Site, topic: str, replicas: int = 1, config: dict[str, str] | None = None) -> None:
-    site.admin().create_topics([NewTopic(topic, 1, replicas, config=config or {})])[topic].result(LIMIT_S)
 
 
 def _send(site: Site, data: bytes) -> None:
@@ -83,7 +79,7 @@ def _logins_are_told_without_secrets(site: Site) -> None:
 def test_refusals_of_rights(work: Path) -> None:
     """The printed commands lead a consumer and a denied producer to their rights. Logins, over TLS. Who sees what."""
     with Site(work, settings=SMALL, tls=True) as site:
-        _create(site, "orders")
+        site.create_topic("orders", replicas=1)
         _denial_is_removed(site)
         _consumer_is_led_to_its_rights(site)
         _logins_are_told_without_secrets(site)
@@ -120,8 +116,8 @@ def _producers_out_of_turn(site: Site) -> None:
 def test_refusals_of_requests(work: Path) -> None:
     """Versions, sizes, protocols, invalid records, sequences, fencing and quotas; and the list of clients."""
     with Site(work, settings={**SMALL, "socket.request.max.bytes": "1000000"}) as site:
-        _create(site, "orders")
-        _create(site, "keyed", config={"cleanup.policy": "compact"})
+        site.create_topic("orders", replicas=1)
+        site.create_topic("keyed", 1, 1, {"cleanup.policy": "compact"})
         _send(site, struct.pack(">ihhih", 13, 0, 2, 1, 3) + b"old")
         assert "version 2, but the broker supports versions 3 to" in refusal(site, client_id="old")["reason"]
         _send(site, struct.pack(">ih", 1000001, 0))
@@ -149,7 +145,7 @@ def test_refusals_of_requests(work: Path) -> None:
 def test_refusals_of_replicas(work: Path) -> None:
     """A partition with too few replicas in sync says how many it has, and how many it needs."""
     with Site(work, nodes=3) as site:
-        _create(site, "ledger", 3, config={"min.insync.replicas": "3"})
+        site.create_topic("ledger", 1, 3, {"min.insync.replicas": "3"})
         site.node(3).stop()
         settings = {**site.kafka(), "retries": 0}
         until("the refusal", lambda: produce(settings, "ledger") == "NOT_ENOUGH_REPLICAS")

@@ -7,17 +7,16 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from harness import data_incidents
+from harness import cli, data_incidents
 from harness.cluster import Cluster
-from harness.waiting import LIMIT_S, until
+from harness.waiting import until
 from harness.web import Site
 
 
 def status_until(bootstrap: str, code: int, sentence: str) -> str:
     """Repeats `ottla status` until its first line has this sentence, with this exit code. Returns its output."""
     def look() -> str | None:
-        command = [os.environ["OTTLA_BIN"], "status", "--bootstrap-server", bootstrap]
-        ended = subprocess.run(command, capture_output=True, text=True, timeout=LIMIT_S, check=False)
+        ended = cli.run("status", "--bootstrap-server", bootstrap, code=None)
         return ended.stdout if ended.returncode == code and sentence in ended.stdout.partition("\n")[0] else None
     return until(sentence, look)
 
@@ -94,9 +93,8 @@ def test_status_with_a_dedicated_controller(work: Path) -> None:
     cluster.node(1).settings["process.roles"] = "controller"
     with cluster:
         entry = cluster.node(2).bootstrap
-        create = [os.environ["OTTLA_BIN"], "topics", "create", "orders", "--partitions", "3"]
         status_until(entry, 0, "The cluster is healthy: all 4 nodes are up")
-        subprocess.run([*create, "--bootstrap-server", entry], check=True, capture_output=True, timeout=LIMIT_S)
+        cli.run("topics", "create", "orders", "--partitions", "3", "--bootstrap-server", entry)
         rows = [line.split() for line in status_until(entry, 0, "all 3 partitions are in sync").splitlines()]
         assert any(row[:1] == ["1"] and row[2:4] == ["controller", "up"] for row in rows), rows
         assert [row[1] for row in rows[-4:]] == ["leader", "observer", "observer", "observer"], rows

@@ -1,8 +1,6 @@
 """What `ottla status` shows of the tier and of encryption."""
 
 import json
-import os
-import subprocess
 from pathlib import Path
 
 from harness import load, tiered
@@ -18,14 +16,8 @@ def row(said: str, first: str) -> list[str]:
 
 def status(site: Site, *words: str) -> str:
     """What `ottla status` prints once the cluster is well. Right after an upload, a voter may be one entry behind."""
-    command = [os.environ["OTTLA_BIN"], "status", *words, "--bootstrap-server", site.bootstrap,
-               "--command-config", str(site.client_properties("admin"))]
-
-    def well() -> str:
-        ended = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
-        return ended.stdout if ended.returncode == 0 else ""
-
-    return str(until("the cluster is well", well))
+    return until("the cluster is well", lambda: site.run("status", *words, code=None, timeout=60),
+                 lambda ended: ended.returncode == 0 and ended.stdout).stdout
 
 
 def test_status_of_the_tier(work: Path) -> None:

@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 from confluent_kafka import Consumer
-from harness.data_incidents import create_topic
 from harness.report import Skipped
 from harness.web import Site
 from stage import Tab
@@ -25,7 +24,7 @@ def test_picture(work: Path) -> None:
         raise Skipped("scripts/screenshot runs it")
     with Site(work, 3, secured=True) as site:
         for topic in TOPICS:
-            create_topic(site, topic, 12)
+            site.create_topic(topic, 12)
         sender, chance = producer({"linger.ms": 20}, site), random.Random(1)
         readers = [Consumer({**site.kafka(), "group.id": group, "log_level": 0}) for group in ("billing", "search")]
         for reader, topics in zip(readers, (TOPICS, TOPICS[:3])):

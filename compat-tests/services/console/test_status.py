@@ -75,7 +75,7 @@ def test_hanging_transaction(work: Path) -> None:
 def test_overview_in_trouble(work: Path) -> None:
     """The graphs show traffic; the overview still answers while a node hangs, and when the quorum is lost."""
     with Site(work, 3) as own, Tab(None, own.url("console") + "/") as tab:
-        data_incidents.create_topic(own, "orders", 6)
+        own.create_topic("orders", 6)
         producer = Producer({**own.kafka(), "log_level": 0})
         consumer = Consumer({**own.kafka(), "group.id": "shipping", "auto.offset.reset": "earliest", "log_level": 0})
         consumer.subscribe(["orders"])

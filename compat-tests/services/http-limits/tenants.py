@@ -13,8 +13,6 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from confluent_kafka import Producer, admin
-
 from harness.waiting import LIMIT_S, until
 from harness.web import Answer, Site, Web
 
@@ -26,21 +24,16 @@ V2 = "application/vnd.kafka.v2+json"
 FORM = "application/x-www-form-urlencoded"
 
 
-def create(site: Site, topic: str, **settings: str) -> None:
+def create(site: Site, topic: str, **settings: Any) -> None:
     """Creates a topic with one partition. In `settings`, `_` stands for a dot."""
-    config = {name.replace("_", "."): value for name, value in settings.items()}
-    site.admin().create_topics([admin.NewTopic(topic, 1, config=config)])[topic].result(LIMIT_S)
+    site.create_topic(topic, **settings)
     until("the topic", lambda: site.rest().get(f"/topics/{topic}/partitions").status == 200)
 
 
 def write(site: Site, topic: str, values: list[bytes | None], headers: Any = None, **settings: object) -> None:
     """Produces as the administrator. In `settings`, `_` stands for a dot."""
-    own = {name.replace("_", "."): value for name, value in settings.items()}
-    producer, errors = Producer({**site.kafka(), "message.max.bytes": 100 * MIB, "log_level": 0, **own}), []
-    for value in values:
-        producer.produce(topic, value, headers=headers, on_delivery=lambda error, _: errors.append(error))
-    producer.flush(LIMIT_S)
-    assert errors == [None] * len(values)
+    records = [{"value": value, "headers": headers} for value in values]
+    site.produce(topic, records, {"message.max.bytes": 100 * MIB}, **settings)
 
 
 def end_offset(site: Site, topic: str) -> int:

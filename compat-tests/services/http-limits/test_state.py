@@ -8,13 +8,12 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from confluent_kafka import admin
 from tenants import MIB, SMALL_NODE, within_limit
 
 from harness.raw_client import RawClient
 from harness.stores import run
 from harness.teller import crc32c
-from harness.waiting import LIMIT_S, until
+from harness.waiting import until
 from harness.web import Site, password
 
 POLICY_VIOLATION = 44
@@ -27,7 +26,7 @@ def login(site: Site, user: str = "admin") -> RawClient:
 
 def create_wide_topic(site: Site) -> None:
     """Topic `t`, which the user `nobody` may also use with any group and transactional ID."""
-    site.admin().create_topics([admin.NewTopic("t", PARTITIONS)])["t"].result(LIMIT_S)
+    site.create_topic("t", PARTITIONS)
     for resource in ("TOPIC", "GROUP", "TRANSACTIONAL_ID"):
         site.allow("nobody", "ALL", resource)
 

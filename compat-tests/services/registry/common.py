@@ -7,8 +7,9 @@ from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
-from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
+from confluent_kafka import KafkaError, Message
 
+from harness.fixture import try_produce
 from harness.report import Report
 from harness.waiting import LIMIT_S
 from harness.web import Answer, Site, Web, segment
@@ -128,23 +129,11 @@ def restart(web: Registry, settings: Mapping[str, str] | None = None) -> None:
 
 def produce(site: Site, topic: str, records: Iterable[Body], settings: Body | None = None) -> list[KafkaError | None]:
     """Sends records, given as the arguments of `produce`, to partition 0. Returns the error of each."""
-    errors: list[KafkaError | None] = []
-    producer = Producer({**site.kafka(), "linger.ms": 1000, "queue.buffering.max.messages": 0, **(settings or {})})
+    producer = site.producer({"linger.ms": 1000, "queue.buffering.max.messages": 0, **(settings or {})})
     producer.list_topics(topic, timeout=LIMIT_S)
-    for one in records:
-        producer.produce(topic, partition=0, on_delivery=lambda error, _: errors.append(error), **one)
-    same(producer.flush(LIMIT_S), 0)
-    return errors
+    return [report.error() for report in try_produce(producer, topic, ({"partition": 0, **one} for one in records))]
 
 
 def consume(site: Site, topic: str) -> list[Message]:
     """All records of partition 0."""
-    consumer = Consumer({**site.kafka(), "group.id": "unused", "enable.auto.commit": False,
-                         "enable.partition.eof": True, "fetch.wait.max.ms": 10, "auto.offset.reset": "earliest"})
-    consumer.assign([TopicPartition(topic, 0, 0)])
-    records = []
-    while (message := consumer.poll(LIMIT_S)) is not None and not message.error():
-        records.append(message)
-    consumer.close()
-    assert message is not None and message.error().code() == KafkaError._PARTITION_EOF, message and message.error()
-    return records
+    return site.consume(topic, 1, start=0, auto_offset_reset="earliest")

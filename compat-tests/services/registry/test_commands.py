@@ -5,7 +5,6 @@ import os
 import re
 import shutil
 import socket
-import subprocess
 import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
@@ -13,10 +12,10 @@ from pathlib import Path
 from common import Registry, avro, consume, json_schema, proto, same, using
 from test_stored import version, write
 
+from harness import cli
 from harness.broker import Broker, Target, free_ports
 from harness.report import Report, Unavailable, log
 from harness.stores import must
-from harness.waiting import LIMIT_S
 from harness.web import Site, Web, bearer, password
 
 HERE = Path(__file__).resolve().parent
@@ -25,10 +24,8 @@ MANUAL = (HERE.parents[2] / "docs" / "develop" / "schema-registry.md").read_text
 
 def schemas(url: str, *words: str | Path, code: int = 0, data: bytes = b"", **variables: str) -> tuple[str, str]:
     """Runs the command, which must end with `code`; its output and its errors."""
-    done = subprocess.run([os.environ["OTTLA_BIN"], "schemas", *words, "--url", url], input=data, timeout=LIMIT_S,
-                          capture_output=True, env={**os.environ, **variables}, check=False)
-    assert done.returncode == code, done
-    return done.stdout.decode(), done.stderr.decode()
+    done = cli.run("schemas", *words, "--url", url, code=code, given=data, env={**os.environ, **variables})
+    return done.stdout, done.stderr
 
 
 def files_and_verdicts(site: Site) -> None:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import NewPartitions
-from v2_common import PLAIN, Instance, at, committed, create, kind, named, same, send, store, stored, write
+from v2_common import PLAIN, Instance, at, create, kind, named, same, send, store
 
 from harness.waiting import LIMIT_S, until
 from harness.web import Site
@@ -18,7 +18,7 @@ def test_positions(work: Path) -> None:
     with Site(work) as site:
         web = site.rest()
         create(site, "t", retention_ms="-1")
-        write(site, "t", [{"value": str(number).encode(), "timestamp": 1000 * (number + 1)} for number in range(10)])
+        site.produce("t", [{"value": str(number).encode(), "timestamp": 1000 * (number + 1)} for number in range(10)])
         one = Instance(web, "g", auto_commit_enable=False).subscribe("t")
         same(one.values(10), list(range(10)))
         same(one.call("GET", "/offsets", named("t", 0)).ok(), {"offsets": []})
@@ -38,12 +38,12 @@ def test_positions(work: Path) -> None:
         store(web, "t", [10])
         same(one.values(1), [10])
         one.close()
-        same(committed(site, "g", "t"), [2])
+        same(site.committed_offsets("g", "t"), [2])
         same(Instance(web, "g").subscribe("t").values(9), list(range(2, 11)))
 
         late = Instance(web, "late", auto_offset_reset="latest").assign("t", 0)
         until("a position", lambda: late.ask().ok() == [] and late.call("POST", "/offsets").ok() == []
-              and committed(site, "late", "t") == [11])
+              and site.committed_offsets("late", "t") == [11])
         store(web, "t", [11])
         same(late.values(1), [11])
         Instance(web, "none", auto_offset_reset="none").assign("t", 0).refusal().refused(40002, "auto.offset.reset")
@@ -60,10 +60,10 @@ def test_handed_out(work: Path) -> None:
         one = Instance(web, "g").subscribe("t")
         same(one.values(3, "timeout=200&max_bytes=3"), [0, 1, 2])
         same(one.values(1, "timeout=200&max_bytes=1"), [3])
-        until("an auto-commit", lambda: committed(site, "g", "t") != [-1])
-        same(committed(site, "g", "t"), [3])
+        until("an auto-commit", lambda: site.committed_offsets("g", "t") != [-1])
+        same(site.committed_offsets("g", "t"), [3])
         one.close()
-        same(committed(site, "g", "t"), [4])
+        same(site.committed_offsets("g", "t"), [4])
 
         patient = Instance(web, "g", consumer_request_timeout_ms="100000").subscribe("t")
         same(patient.values(1, "timeout=200&max_bytes=1"), [4])
@@ -81,12 +81,12 @@ def test_handed_out(work: Path) -> None:
         leaver.close()
         same(seen + patient.values(5 - len(seen)), [5, 6, 7, 8, 9])
 
-        write(site, "t", [{"value": value} for value in (b"10", b"{broken", b"12")])
+        site.produce("t", [{"value": value} for value in (b"10", b"{broken", b"12")])
         same(patient.values(1), [10])
         for _attempt in range(2):
             patient.refusal().refused(40801, "t-0", "offset 11")
         patient.call("POST", "/offsets").ok()
-        same(committed(site, "g", "t"), [11])
+        same(site.committed_offsets("g", "t"), [11])
         patient.call("POST", "/positions", at("t", 12)).ok(204)
         same(patient.values(1), [12])
 
@@ -97,13 +97,13 @@ def test_handed_out(work: Path) -> None:
         writer.commit_transaction()
         same(patient.values(1), [13])
         same(patient.ask().ok(), [])
-        write(site, "t", [{"value": b"14"}, {"value": b"15", "headers": [("", None)] * 100_001}], linger_ms=50,
-              compression_type="zstd", message_max_bytes=10**7)
+        site.produce("t", [{"value": b"14"}, {"value": b"15", "headers": [("", None)] * 100_001}], linger_ms=50,
+                     compression_type="zstd", message_max_bytes=10**7)
         same(patient.values(1), [14])
         patient.refusal().refused(40801, "offset 16", "headers")
         same(site.node().stop(), 0)
         site.node().start()
-        same(committed(site, "g", "t"), [16])
+        same(site.committed_offsets("g", "t"), [16])
         patient.ask().refused(40403)
 
 
@@ -142,7 +142,7 @@ def test_instances(work: Path) -> None:
             long_read = pool.submit(other.ask, "")
             until("room for an instance", lambda: web.post("/consumers/g").status == 200)
             one.ask().refused(40403)
-            until("the last commit", lambda: committed(site, "g", "t") == [3])
+            until("the last commit", lambda: site.committed_offsets("g", "t") == [3])
             until("an empty group", lambda: not site.admin().describe_consumer_groups(["g"])["g"].result().members)
             web.delete(other.path).ok(204)
             long_read.result(LIMIT_S).refused(40403)
@@ -278,7 +278,7 @@ def test_three_nodes(work: Path) -> None:
                 stop.set()
             for producer in producers:
                 producer.result()
-        same(sorted(int(one.value()) for one in stored(site, "t", 6)), sorted(acknowledged))
+        same(sorted(int(one.value()) for one in site.consume("t", 6)), sorted(acknowledged))
         seen: list[int] = []
 
         def has_all() -> bool:
@@ -289,4 +289,4 @@ def test_three_nodes(work: Path) -> None:
         same(sorted(seen), sorted(acknowledged))
         for member in members:
             member.close()
-        same(sum(committed(site, "g", "t", 6)), len(seen))
+        same(sum(site.committed_offsets("g", "t", 6)), len(seen))

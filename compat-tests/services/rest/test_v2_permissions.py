@@ -3,7 +3,7 @@
 import re
 from pathlib import Path
 
-from v2_common import PLAIN, Instance, at, kind, named, same, send, store, stored
+from v2_common import PLAIN, Instance, at, kind, named, same, send, store
 
 from harness.waiting import until
 from harness.web import Site
@@ -53,7 +53,7 @@ def test_rights(work: Path) -> None:
             form = kind("binary") if body is RECORDS else PLAIN
             answers = [web.call(method, path, body, kind=form) for web in webs]
             assert tuple(answer.status for answer in answers) == expected, [str(answer) for answer in answers]
-        same((len(stored(site, "t")), nobody.get("/topics").ok()), (3, []))
+        same((len(site.consume("t")), nobody.get("/topics").ok()), (3, []))
         same(send(reader, "t", [{"value": 1}]).ok(403)["offsets"][0]["error_code"], 40301)
         send(reader, "t", [{"value": 1}], "avro", value_schema='"int"').refused(40301)
         send(reader, "new", [{"value": 1}]).ok(403)

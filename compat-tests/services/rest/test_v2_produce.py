@@ -13,7 +13,7 @@ from confluent_kafka.schema_registry.json_schema import JSONDeserializer, JSONSe
 from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, ProtobufSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
-from v2_common import PLAIN, Body, Instance, b64, create, kind, same, send, stored, write
+from v2_common import PLAIN, Body, Instance, b64, create, kind, same, send
 
 from harness.report import Report
 from harness.web import Site
@@ -65,10 +65,10 @@ def test_plain_formats(work: Path) -> None:
         answer = send(web, "b", [{"key": b64(b"k"), "value": b64(data)}, {"key": "aw", "value": None}], "binary").ok()
         offsets = [{"partition": 0, "offset": offset, "error_code": None, "error": None} for offset in (0, 1)]
         same(answer, {"offsets": offsets, "key_schema_id": None, "value_schema_id": None})
-        same([(one.key(), one.value()) for one in stored(site, "b")], [(b"k", data), (b"k", None)])
+        same([(one.key(), one.value()) for one in site.consume("b")], [(b"k", data), (b"k", None)])
         codecs = ("none", "gzip", "snappy", "lz4", "zstd")
         for codec in codecs:
-            write(site, "b", [{"value": codec.encode() * 1000}] * 3, compression_type=codec, linger_ms=50)
+            site.produce("b", [{"value": codec.encode() * 1000}] * 3, compression_type=codec, linger_ms=50)
         found = Instance(web, "g", "binary").subscribe("b").read(17)
         same(found[0], {"topic": "b", "key": b64(b"k"), "value": b64(data), "partition": 0, "offset": 0})
         same([one["value"] for one in found[1:]], [None, *(b64(it.encode() * 1000) for it in codecs for _ in "123")])
@@ -76,8 +76,8 @@ def test_plain_formats(work: Path) -> None:
         text = '{"z":1.10,"a":[12345678901234567890123,"ü\\n"]}'
         spaced = b'\xef\xbb\xbf{"records": [{"key": "k", "value": %s}]}' % text.replace(":", " : ").encode()
         web.post("/topics/j", spaced, kind=kind("json") + "; charset=utf-8").ok()
-        same([(one.key(), one.value()) for one in stored(site, "j")], [(b'"k"', text.encode())])
-        write(site, "j", [{"value": b" [1, true] "}])
+        same([(one.key(), one.value()) for one in site.consume("j")], [(b'"k"', text.encode())])
+        site.produce("j", [{"value": b" [1, true] "}])
         same(Instance(web, "h").subscribe("j").values(2), [json.loads(text), [1, True]])
 
 
@@ -102,17 +102,17 @@ def test_schema_formats(work: Path) -> None:
             same((second["key_schema_id"], second["value_schema_id"]), (None, first["value_schema_id"]))
             send(web, form, [{"key": shown}], form, key_schema_id=str(first["key_schema_id"])).ok()
             context = SerializationContext(form, MessageField.VALUE)
-            same([deserializer(one.value(), context) for one in stored(site, form)], [native, native, None])
-            write(site, form, [{"value": serializer({})(native, context)}])
+            same([deserializer(one.value(), context) for one in site.consume(form)], [native, native, None])
+            site.produce(form, [{"value": serializer({})(native, context)}])
             context = SerializationContext(form, MessageField.VALUE, [])
             bare = serializer({"schema.id.serializer": header_schema_id_serializer})(native, context)
-            write(site, form, [{"value": bare, "headers": context.headers}])
+            site.produce(form, [{"value": bare, "headers": context.headers}])
             found = Instance(web, form, form).subscribe(form).read(5)
             same([(one["key"], one["value"]) for one in found],
                  [(shown, shown), (None, shown), (shown, None), (None, shown), (None, shown)])
             wrong = [{"value": shown}, {"value": {"name": "x", "age": "old"}}]
             send(web, form, wrong, form, value_schema=schema).refused(400, "records[1].value")
-            same(len(stored(site, form)), 5)
+            same(len(site.consume(form)), 5)
         Instance(web, "other", "avro").subscribe("protobuf").refusal().refused(40801, "PROTOBUF")
 
 
@@ -145,7 +145,7 @@ def test_bad_records(work: Path) -> None:
         send(web, "t/partitions/1", one).refused(40402)
         send(web, "a%20b", one).refused(40002)
         send(web, "unknown", one).refused(40401, "unknown")
-        same(len(stored(site, "t")), 1)
+        same(len(site.consume("t")), 1)
 
 
 def test_outcomes(work: Path) -> None:
@@ -161,11 +161,11 @@ def test_outcomes(work: Path) -> None:
         same(failed, dict.fromkeys((10, 150, 299), (50002, None)))
         assert "TOO_LARGE" in offsets[10]["error"] and "key" in offsets[150]["error"], offsets
         told = {key: (one["partition"], one["offset"]) for key, one in zip(keys, offsets) if not one["error"]}
-        same(sorted((one.key(), (one.partition(), one.offset())) for one in stored(site, "t", 7)), sorted(told.items()))
+        same(sorted((one.key(), (one.partition(), one.offset())) for one in site.consume("t", 7)), sorted(told.items()))
         for partition in range(7):
             in_order = [offset for its, offset in told.values() if its == partition]
             same(in_order, list(range(len(in_order))))
-        by_java = write(site, "t", [{"key": key, "value": b""} for key in told], partitioner="murmur2")
+        by_java = site.produce("t", [{"key": key, "value": b""} for key in told], partitioner="murmur2")
         same({one.key(): one.partition() for one in by_java}, {key: place[0] for key, place in told.items()})
         create(site, "spread", 3)
         same({send(web, "spread", [{}]).ok()["offsets"][0]["partition"] for _ in range(3)}, {0, 1, 2})

@@ -11,7 +11,7 @@ from harness import nginx
 from harness.report import Report
 from harness.waiting import LIMIT_S, until
 from harness.web import Site, segment
-from v3_api import Api, commit, member, same, text
+from v3_api import Api, member, same, text
 
 
 def test_v3_admin(work: Path, report: Report) -> None:
@@ -236,7 +236,7 @@ def consumers(api: Api, group: str, of_group: str, crn: str) -> None:
 def lags(site: Site, api: Api) -> None:
     api.create("l", 4)
     api.produce("l", *[text("x", partition_id=n) for n in (0, 0, 1, 1, 1, 1, 3)])
-    commit(site, "late", "l", {0: 1, 1: 1, 2: 9})
+    site.commit_offsets("late", "l", {0: 1, 1: 1, 2: 9})
     path, crn = "/consumer-groups/late", "/consumer-group=late"
     same([api.get(path)[field] for field in ("is_simple", "state", "type")], [True, "EMPTY", "CLASSIC"])
 
@@ -283,7 +283,7 @@ def test_v3_large(work: Path, report: Report) -> None:
             # The controller refuses to make 10,000 partitions in one step.
             api.create("wide", count // 2)
             api.call("PATCH", "/topics/wide", {"partitions_count": count}).ok()
-            commit(site, "g", "wide", dict.fromkeys(range(count), 0))
+            site.commit_offsets("g", "wide", dict.fromkeys(range(count), 0))
             for name, path in [("topics", "/topics"), ("configs", "/topics/-/configs"),
                                ("partitions", "/topics/wide/partitions"), ("lags", "/consumer-groups/g/lags"),
                                ("replicas", f"/brokers/{broker_id(api)}/partition-replicas")]:

@@ -7,7 +7,7 @@ from chaos.asks import reassign
 from harness.report import Report
 from harness.waiting import until
 from harness.web import Site
-from v3_api import Api, Stream, commit, same, stored, text
+from v3_api import Api, Stream, same, stored, text
 
 NODES = (1, 2, 3)
 
@@ -40,7 +40,7 @@ def everywhere(site: Site, apis: list[Api]) -> None:
     same([(one["partition_id"], one["offset"]) for one in answers], [(n % 3, n // 3) for n in range(9)])
     groups = [f"g{number}" for number in range(8)]
     for group in groups:
-        commit(site, group, "t", {0: 0, 1: 1, 2: 2})
+        site.commit_offsets(group, "t", {0: 0, 1: 1, 2: 2})
     for api in apis:
         listed = api.get("/consumer-groups")["data"]
         same([group["consumer_group_id"] for group in listed], groups)

@@ -6,7 +6,7 @@ from typing import Any
 
 from harness.report import Report
 from harness.web import Answer, Site
-from v3_api import Api, commit, member, same, text
+from v3_api import Api, member, same, text
 
 SOURCE = Path(__file__).resolve().parents[3] / "src/rest/v3/mod.rs"
 ACL = {"resource_type": "TOPIC", "resource_name": "a b*", "pattern_type": "PREFIXED", "principal": "User:x",
@@ -119,7 +119,7 @@ def outcome(answer: Answer) -> int:
 
 def routes(site: Site, admin: Api) -> None:
     admin.create("t")
-    commit(site, "g", "t", {0: 0})
+    site.commit_offsets("g", "t", {0: 0})
     apis = [Api(site.rest(user=user), admin.id) for user in (None, "nobody", "reader", "admin")]
     same([outcome(api.web.get("/v3/clusters")) for api in apis], [40101, 200, 200, 200])
     with member(site, "g", "t"):

@@ -1,13 +1,9 @@
 """What the cases of version 2 share: producing, consumer instances, and the same topics through librdkafka."""
 
 import base64
-import time
 from typing import Any
 
-from confluent_kafka import Consumer, Message, Producer, TopicPartition
-from confluent_kafka.admin import NewTopic
-
-from harness.waiting import LIMIT_S, until
+from harness.waiting import until
 from harness.web import Answer, Site, Web
 
 PLAIN = "application/vnd.kafka.v2+json"
@@ -40,50 +36,12 @@ def store(web: Web, topic: str, values: Any, partitions: int = 1) -> None:
     same([one for one in send(web, topic, records).ok()["offsets"] if one["error"]], [])
 
 
-def create(site: Site, topic: str, partitions: int = 1, **settings: str) -> None:
+def create(site: Site, topic: str, partitions: int = 1, **settings: Any) -> None:
     """Creates a topic, and waits until every node knows it. In `settings`, `_` stands for a dot."""
-    config = {name.replace("_", "."): value for name, value in settings.items()}
-    site.admin().create_topics([NewTopic(topic, partitions, config=config)])[topic].result(LIMIT_S)
+    site.create_topic(topic, partitions, **settings)
     for node in range(1, len(site.nodes) + 1):
         web = site.rest(node)
         until(f"{topic} on node {node}", lambda: web.get(f"/topics/{topic}/partitions").status == 200)
-
-
-def write(site: Site, topic: str, records: list[Body], **settings: object) -> list[Message]:
-    """Produces with librdkafka; each record has the arguments of `produce`."""
-    producer = Producer({**site.kafka(), **{name.replace("_", "."): value for name, value in settings.items()}})
-    done: list[Message] = []
-    for record in records:
-        producer.produce(topic, on_delivery=lambda _, message: done.append(message), **record)
-    producer.flush(LIMIT_S)
-    same([message.error() for message in done], [None] * len(records))
-    return done
-
-
-def stored(site: Site, topic: str, partitions: int = 1) -> list[Message]:
-    """All records of a topic, read with librdkafka."""
-    consumer = Consumer({**site.kafka(), "group.id": "unused", "enable.partition.eof": True, "check.crcs": True,
-                         "enable.auto.commit": False, "fetch.wait.max.ms": 10})
-    consumer.assign([TopicPartition(topic, partition, 0) for partition in range(partitions)])
-    ended: set[int] = set()
-    found, deadline = [], time.monotonic() + LIMIT_S
-    while len(ended) < partitions:
-        assert time.monotonic() < deadline, f"{topic} does not end"
-        for message in consumer.consume(1000, 0.05):
-            if message.error():
-                ended.add(message.partition())
-            else:
-                found.append(message)
-    consumer.close()
-    return found
-
-
-def committed(site: Site, group: str, topic: str, partitions: int = 1) -> list[int]:
-    """What a group has committed, as librdkafka sees it; -1 for nothing."""
-    consumer = Consumer({**site.kafka(), "group.id": group})
-    found = consumer.committed([TopicPartition(topic, partition) for partition in range(partitions)], LIMIT_S)
-    consumer.close()
-    return [max(one.offset, -1) for one in found]
 
 
 class Instance:

@@ -120,13 +120,6 @@ def stored(site: Site, topic: str, count: int, partition: int = 0) -> list[Any]:
     return found
 
 
-def commit(site: Site, group: str, topic: str, offsets: dict[int, int]) -> None:
-    """Commits offsets, by partition, for a group without members."""
-    consumer = Consumer({**site.kafka(), "group.id": group})
-    consumer.commit(offsets=[TopicPartition(topic, *pair) for pair in offsets.items()], asynchronous=False)
-    consumer.close()
-
-
 @contextmanager
 def member(site: Site, group: str, topic: str, **settings: object) -> Iterator[None]:
     """A member of a group that has its partitions, and commits nothing."""

@@ -2,19 +2,16 @@
 
 import json
 import os
-import subprocess
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
 
-from confluent_kafka import Consumer, Producer, TopicPartition
-from confluent_kafka.admin import NewTopic, OffsetSpec
 from confluent_kafka.schema_registry import SchemaRegistryClient
 from confluent_kafka.schema_registry.avro import AvroSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory, text_format
 
-from harness.waiting import LIMIT_S, until
+from harness import cli
 from harness.web import Site
 
 
@@ -74,15 +71,11 @@ class Shop:
     def ottla(self, *words: object, given: str = "", code: int = 0, profile: object = None) -> Ended:
         """Runs a command. By default, its profile has only the bootstrap servers."""
         env = {**os.environ, "OTTLA_PROFILE": str(profile or self.site.client_properties())}
-        ended = subprocess.run([os.environ["OTTLA_BIN"], *map(str, words)], input=given, text=True, env=env,
-                               cwd=self.site.work, capture_output=True, timeout=LIMIT_S, check=False)
-        assert ended.returncode == code, f"{words}: exit code {ended.returncode}: {ended.stderr}"
+        ended = cli.run(*words, given=given, code=code, env=env, cwd=self.site.work)
         return Ended(ended.stdout, ended.stderr)
 
     def create(self, topic: str, partitions: int = 1) -> None:
-        admin = self.site.admin()
-        admin.create_topics([NewTopic(topic, partitions, 1, config={"retention.ms": "-1"})])[topic].result(LIMIT_S)
-        until(f"topic {topic}", lambda: topic in admin.list_topics(timeout=LIMIT_S).topics)
+        self.site.create_topic(topic, partitions, 1, retention_ms="-1")
 
     def register(self, subject: str, schema: str, kind: str = "AVRO") -> int:
         return int(self.site.registry().post(f"/subjects/{subject}/versions",
@@ -93,21 +86,4 @@ class Shop:
 
     def write(self, topic: str, records: Iterable[dict[str, Any]], partitioner: str = "consistent_random") -> None:
         """Stores records that are given as the arguments of `Producer.produce`."""
-        producer = Producer({**self.site.kafka(), "partitioner": partitioner, "queue.buffering.max.messages": 0})
-        errors: list[object] = []
-        for one in records:
-            producer.produce(topic, **one, on_delivery=lambda error, _: errors.append(error))
-        assert producer.flush(LIMIT_S) == 0 and set(errors) == {None}
-
-    def stored(self, topic: str) -> list[Any]:
-        """All messages of a topic without transactions, by partition and offset."""
-        admin = self.site.admin()
-        count = len(admin.list_topics(topic, timeout=LIMIT_S).topics[topic].partitions)
-        ends = admin.list_offsets({TopicPartition(topic, index): OffsetSpec.latest() for index in range(count)})
-        total = sum(end.result(LIMIT_S).offset for end in ends.values())
-        consumer = Consumer({**self.site.kafka(), "group.id": "witness", "enable.auto.commit": False,
-                             "fetch.wait.max.ms": 10})
-        consumer.assign([TopicPartition(topic, index, 0) for index in range(count)])
-        messages = consumer.consume(total, LIMIT_S) if total else []
-        consumer.close()
-        return sorted(messages, key=lambda message: (message.partition(), message.offset()))
+        assert self.site.produce(topic, records, partitioner=partitioner, queue_buffering_max_messages=0)

@@ -37,7 +37,7 @@ def test_avro_both_ways(shop: Shop) -> None:
     assert [{key: parsers.get(key, lambda it: it)(value) for key, value in one.items()} for one in read] == values
     shop.ottla("produce", "typed", "--subject", "payments-value", given=printed + json.dumps(TYPED))
     deserialize = AvroDeserializer(shop.registry)
-    *copies, typed = [deserialize(message.value(), of_value("payments")) for message in shop.stored("typed")]
+    *copies, typed = [deserialize(message.value(), of_value("payments")) for message in shop.site.consume("typed")]
     assert copies == values
     assert typed == {"id": uuid.UUID(int=7), "amount": Decimal("12.50"), "day": date(2026, 2, 5), "email": None,
                      "at": datetime(2026, 2, 5, 19, 14, 0, 500_000, UTC), "currency": "EUR"}
@@ -57,7 +57,7 @@ def test_rejected(shop: Shop, change: dict[str, object], error: str) -> None:
     shop.register("strict-value", PAYMENT)
     said = shop.ottla("produce", "strict", "--encode", given="\n" + json.dumps(TYPED | change), code=1).err
     assert "line 2: " in said and error in said
-    assert shop.stored("strict") == []
+    assert shop.site.consume("strict") == []
 
 
 def test_unions_name_a_branch_only_if_several_fit(shop: Shop) -> None:
@@ -81,7 +81,7 @@ def test_protobuf_message_types(shop: Shop) -> None:
     assert "at /order_id: " in said
     shop.ottla("produce", "events", "--message", "OrderCancelled", given=json.dumps(line["value"]))
     shop.ottla("produce", "events", "--message", "shop.OrderPlaced", given='{"orderId":7}')
-    _, again, other = shop.stored("events")
+    _, again, other = shop.site.consume("events")
     assert again.value() == value
     assert ProtobufDeserializer(placed)(other.value(), of_value("events")) == placed(order_id=7)
 
@@ -92,7 +92,7 @@ def test_json_schema(shop: Shop) -> None:
     assert shop.ottla("consume", "notes", "--until", "end", "--decode").lines == [{"n": 2 ** 70}]
     assert "/n" in shop.ottla("produce", "notes", "--encode", given='{"n":"1"}', code=1).err
     shop.ottla("produce", "notes", "--encode", given='{"n": 1}')
-    assert JSONDeserializer(schema)(shop.stored("notes")[1].value(), of_value("notes")) == {"n": 1}
+    assert JSONDeserializer(schema)(shop.site.consume("notes")[1].value(), of_value("notes")) == {"n": 1}
 
 
 def test_a_decoded_copy_has_the_same_bytes(shop: Shop) -> None:
@@ -114,7 +114,7 @@ def test_a_decoded_copy_has_the_same_bytes(shop: Shop) -> None:
     said = shop.ottla("produce", "refused", "--json", "--ignore-partitions", given=printed.out, code=1).err
     assert "add --encode" in said
     shop.ottla("produce", "mixed-copy", "--json", "--encode", given=printed.out)
-    original, copy = ([(it.partition(), it.key(), it.value(), it.headers()) for it in shop.stored(topic)]
+    original, copy = ([(it.partition(), it.key(), it.value(), it.headers()) for it in shop.site.consume(topic)]
                       for topic in ("mixed", "mixed-copy"))
     assert copy == original
 
@@ -174,7 +174,7 @@ def test_a_field_that_must_be_encrypted_is_not_stored_in_clear_text(shop: Shop) 
     shop.site.registry().post("/subjects/people-value/versions",
                               {"schema": schema, "ruleSet": {"domainRules": [rule]}}).ok()
     assert 'rule "hide"' in shop.ottla("produce", "people", "--encode", given='{"ssn":"1"}', code=1).err
-    assert shop.stored("people") == []
+    assert shop.site.consume("people") == []
 
 
 def test_json_keys_are_found_in_any_spelling(shop: Shop) -> None:

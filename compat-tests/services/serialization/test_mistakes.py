@@ -33,7 +33,7 @@ def test_tombstones_follow_the_partitioner(shop: Shop, theirs: str, ours: str) -
     assert f"add --partitioner {ours}" in said
     said = shop.ottla("produce", ours, "--tombstones", "--partitioner", ours, given="\n".join(keys)).err
     assert "warning" not in said
-    assert len({(message.key(), message.partition()) for message in shop.stored(ours)}) == 100
+    assert len({(message.key(), message.partition()) for message in shop.site.consume(ours)}) == 100
 
 
 def test_times_as_the_console_prints_them(shop: Shop) -> None:
@@ -101,7 +101,7 @@ def test_errors_in_a_profile_name_their_line(work: Path) -> None:
 def test_a_timestamp_may_have_a_blank_before_the_time(shop: Shop) -> None:
     shop.create("blank")
     shop.ottla("produce", "blank", "--json", given='{"value":"v","timestamp":"2020-01-01 01:00:00+01:00"}')
-    assert [message.timestamp()[1] for message in shop.stored("blank")] == [1_577_836_800_000]
+    assert [message.timestamp()[1] for message in shop.site.consume("blank")] == [1_577_836_800_000]
 
 
 def test_a_scram_password_is_not_sent_in_clear_text(work: Path) -> None:

@@ -65,7 +65,7 @@ def test_keys_with_schemas(shop: Shop) -> None:
     assert set(shop.ottla("consume", "orders", "--until", "end").out.splitlines()) == {"o-8 v0", "o-8 v1"}
     shop.register("names-key", '"string"')
     shop.ottla("produce", "names", "--encode", "-K", ":", given="order-7:a\n8:b\n")
-    assert [message.key()[5:] for message in shop.stored("names")] == [b"\x0eorder-7", b"\x028"]
+    assert [message.key()[5:] for message in shop.site.consume("names")] == [b"\x0eorder-7", b"\x028"]
     shop.ottla("erase", "--topic", "names", "--key", "order-7")
     assert shop.ottla("consume", "names", "--until", "end", "--decode", "--keys").out == '"8"\tb\n'
 

@@ -14,14 +14,15 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaError, Producer, TopicPartition
-from confluent_kafka.admin import (AclBinding, AclOperation, AclPermissionType, AdminClient, ConfigResource, NewTopic,
+from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, Producer, TopicPartition
+from confluent_kafka.admin import (AclBinding, AclOperation, AclPermissionType, AdminClient, ConfigResource,
                                    ResourcePatternType, ResourceType)
 
 from harness import load
 from harness.broker import Broker, Target, free_ports
+from harness.cli import combined_output, ottla
 from harness.cluster import CLUSTER_ID, Cluster
-from harness.reading import to_the_end
+from harness.fixture import ClusterFixture, produce_all
 from harness.sick_disk import flip_bit
 from harness.stores import SECRET, Stores
 from harness.waiting import LIMIT_S, until
@@ -37,14 +38,6 @@ def command(*arguments: object) -> list[str]:
     return [os.environ["OTTLA_BIN"], *map(str, arguments)]
 
 
-def ottla(*arguments: object, code: int = 0, says: str = "") -> str:
-    """Runs the program, which must end with `code` and say `says`. Returns all that it printed."""
-    done = subprocess.run(command(*arguments), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
-                          timeout=LIMIT_S, check=False)
-    assert done.returncode == code and says in done.stdout, f"{arguments[0]}: code {done.returncode}: {done.stdout}"
-    return done.stdout
-
-
 def back_up(nodes: list[Any], folder: Path) -> list[Path]:
     """A backup of each node."""
     for node in nodes:
@@ -57,58 +50,41 @@ def digest(folder: Path) -> dict[Path, str]:
     return {path: hashlib.sha256(path.read_bytes()).hexdigest() for path in folder.rglob("*") if path.is_file()}
 
 
-class Topics:
-    """What a test asks of a cluster."""
-
-    def __init__(self, bootstrap: str, **security: str) -> None:
-        self.bootstrap = bootstrap
-        self.settings: dict[str, Any] = {"bootstrap.servers": bootstrap, **security}
-        self.admin = AdminClient(self.settings)
-
-    def create(self, name: str, partitions: int, replicas: int, settings: dict[str, str] | None = None) -> None:
-        self.admin.create_topics([NewTopic(name, partitions, replicas, config=settings or {})])[name].result(LIMIT_S)
-        until(f"{name} is known", lambda: self.exists(name))
+class Topics(ClusterFixture):
+    """Adds what a restore of a topic must bring back."""
 
     def delete(self, name: str) -> None:
-        self.admin.delete_topics([name])[name].result(LIMIT_S)
-        nodes = [AdminClient({**self.settings, "bootstrap.servers": node}) for node in self.bootstrap.split(",")]
+        self.admin().delete_topics([name])[name].result(LIMIT_S)
+        nodes = [AdminClient({**self.kafka(), "bootstrap.servers": node}) for node in self.bootstrap.split(",")]
         until(f"{name} is gone", lambda: all(name not in node.list_topics(timeout=LIMIT_S).topics for node in nodes))
 
     def delete_records(self, name: str, partition: int, before: int) -> None:
-        for deleted in self.admin.delete_records([TopicPartition(name, partition, before)]).values():
+        for deleted in self.admin().delete_records([TopicPartition(name, partition, before)]).values():
             deleted.result(LIMIT_S)
 
     def exists(self, name: str) -> bool:
-        return name in self.admin.list_topics(timeout=LIMIT_S).topics
+        return name in self.admin().list_topics(timeout=LIMIT_S).topics
 
     def replicas(self, name: str) -> list[list[int]]:
-        partitions = self.admin.list_topics(timeout=LIMIT_S).topics[name].partitions
-        return [partitions[index].replicas for index in sorted(partitions)]
+        return [partition.replicas for partition in self.partitions(name)]
 
     def own_settings(self, name: str) -> dict[str, str]:
         resource = ConfigResource(ResourceType.TOPIC, name)
-        entries = self.admin.describe_configs([resource])[resource].result(LIMIT_S)
+        entries = self.admin().describe_configs([resource])[resource].result(LIMIT_S)
         return {key: entry.value for key, entry in entries.items() if entry.source == 1}
-
-    def producer(self, **settings: Any) -> Producer:
-        return Producer({**self.settings, **{key.replace("_", "."): value for key, value in settings.items()}})
 
     def commit(self, group: str, name: str, offsets: dict[int, int]) -> None:
         places = [TopicPartition(name, index, offset, f"note {offset}") for index, offset in offsets.items()]
-        load.commit_offsets(self.admin, group, places)
+        load.commit_offsets(self.admin(), group, places)
 
     def committed(self, group: str) -> dict[tuple[str, int], tuple[int, str]]:
-        found = self.admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)])[group].result(LIMIT_S)
+        found = self.admin().list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)])[group].result(LIMIT_S)
         return {(place.topic, place.partition): (place.offset, place.metadata) for place in found.topic_partitions}
 
     def read(self, name: str, isolation: str = "read_committed") -> list[Record]:
         """Every record that a consumer gets, with all that it sees of it."""
-        consumer = Consumer({**self.settings, "group.id": "reader", "enable.auto.commit": False, "check.crcs": True,
-                             "enable.partition.eof": True, "isolation.level": isolation, "fetch.wait.max.ms": 20})
-        count = len(self.replicas(name))
-        consumer.assign([TopicPartition(name, index, -2) for index in range(count)])
         return [(it.partition(), it.offset(), it.key(), it.value(), it.headers(), it.timestamp())
-                for it in to_the_end(consumer, name, count)]
+                for it in self.consume(name, isolation_level=isolation)]
 
     def state(self, name: str) -> tuple[Any, ...]:
         """All that a restore has to bring back."""
@@ -118,18 +94,15 @@ class Topics:
 
 def send(producer: Producer, name: str, partition: int, numbers: range, keys: int = 1000) -> None:
     """Records with keys, headers and timestamps of their own; some have no value. Waits for their acknowledgement."""
-    failed: list[KafkaError | None] = []
-    for n in numbers:
-        producer.produce(name, None if n % 11 == 5 else f"value {n}".encode(), f"key {n % keys}".encode(), partition,
-                         timestamp=int(time.time() * 1000) - n, headers=[("n", str(n).encode()), ("none", None)],
-                         on_delivery=lambda error, _: failed.append(error))
-    assert not producer.flush(LIMIT_S) and not any(failed), failed
+    produce_all(producer, name, ({"key": f"key {n % keys}", "value": None if n % 11 == 5 else f"value {n}",
+                                  "partition": partition, "timestamp": int(time.time() * 1000) - n,
+                                  "headers": [("n", str(n).encode()), ("none", None)]} for n in numbers))
 
 
 def verify_all(cluster: Cluster, work: Path) -> None:
     """Every node and its backup is sound; a wrong identity or a changed byte is found."""
     topics = Topics(",".join(node.bootstrap for node in cluster.nodes if "broker" in node.settings["process.roles"]))
-    topics.create("t", 1, 3)
+    topics.create_topic("t", 1, 3)
     send(topics.producer(), "t", 0, range(100))
     backups = back_up(cluster.nodes, work / "backups")
     restore = ("--topic", "t", "--as", "copy", "--bootstrap-server", topics.bootstrap)
@@ -180,7 +153,7 @@ def test_verify_dynamic(work: Path) -> None:
 
 def fill_with_everything(topics: Topics) -> None:
     """`orders` has deleted records, transactions and an empty partition; `latest` is compacted, with LogAppendTime."""
-    topics.create("orders", 4, 2, {"retention.ms": "987654321", "min.insync.replicas": "1"})
+    topics.create_topic("orders", 4, 2, {"retention.ms": "987654321", "min.insync.replicas": "1"})
     for number, codec in enumerate(("none", "gzip", "snappy", "lz4", "zstd")):
         send(topics.producer(compression_type=codec, linger_ms=200, enable_idempotence=True), "orders", 0,
              range(number * 50, number * 50 + 50))
@@ -194,8 +167,8 @@ def fill_with_everything(topics: Topics) -> None:
         send(producer, "orders", 1, range(number * 10, number * 10 + 10))
         (producer.commit_transaction if commits else producer.abort_transaction)(LIMIT_S)
     until("the last marker", lambda: load.watermarks(topics.bootstrap, "orders", 2)[1] == (0, 55))
-    topics.create("latest", 1, 3, {"cleanup.policy": "compact,delete", "message.timestamp.type": "LogAppendTime",
-                                   "max.compaction.lag.ms": "200", "min.cleanable.dirty.ratio": "0"})
+    topics.create_topic("latest", 1, 3, {"cleanup.policy": "compact,delete", "message.timestamp.type": "LogAppendTime",
+                                         "max.compaction.lag.ms": "200", "min.cleanable.dirty.ratio": "0"})
     producer = topics.producer()
     send(producer, "latest", 0, range(200), keys=150)
     topics.delete_records("latest", 0, 3)
@@ -231,7 +204,7 @@ def test_deleted_topic(work: Path) -> None:
         ottla("restore-topic", backups[0], "--topic", "orders", *to, code=1, says="the backups are missing partitions")
         ottla("restore-topic", *backups, "--topic", "other", *to, code=1, says="the topic is not in the backups")
         assert not topics.exists("orders")
-        member = Consumer({**topics.settings, "group.id": "busy", "enable.auto.commit": False,
+        member = Consumer({**topics.kafka(), "group.id": "busy", "enable.auto.commit": False,
                            "auto.offset.reset": "earliest"})
         member.subscribe(["latest"])
         until("a member of the group", lambda: member.poll(0.1))
@@ -267,7 +240,7 @@ def test_uncommitted(work: Path) -> None:
         topics = Topics(leader.bootstrap)
         opened = topics.producer(transactional_id="open", transaction_timeout_ms=600000)
         opened.init_transactions(LIMIT_S)
-        topics.admin.create_topics([NewTopic("t", 1, replica_assignment=[[1, 2]])])["t"].result(LIMIT_S)
+        topics.create_topic("t", 1, [[1, 2]])
         opened.begin_transaction()
         send(opened, "t", 0, range(5))
         send(topics.producer(), "t", 0, range(5, 10))
@@ -280,7 +253,8 @@ def test_uncommitted(work: Path) -> None:
         (of_leader,) = back_up([leader], work / "after")
         follower.signal(signal.SIGCONT)
         to = ("--topic", "t", "--bootstrap-server", cluster.bootstrap, "--as")
-        said = ottla("restore-topic", of_leader, *to, "a", says="skipped uncommitted records from offset 10 onward")
+        said = combined_output("restore-topic", of_leader, *to, "a",
+                               says="skipped uncommitted records from offset 10 onward")
         assert "skipped the records of 1 open transactions" in said, said
         ottla("restore-topic", of_follower, *to, "b")
         for name in ("a", "b"):
@@ -309,7 +283,7 @@ def test_interrupted(work: Path) -> None:
     """A run that is killed, or whose broker is, stores nothing twice; a producer that comes between is noticed."""
     with Broker(Target.from_env(), work) as broker:
         topics = Topics(broker.bootstrap)
-        topics.create("t", 1, 1, {"retention.ms": "987654321"})
+        topics.create_topic("t", 1, 1, {"retention.ms": "987654321"})
         end = load.fill(broker.bootstrap, "t", 1, 40_000_000, 10_000)
         before = topics.state("t")
         (backup,) = back_up([broker], work / "backups")
@@ -332,7 +306,7 @@ def test_interrupted(work: Path) -> None:
             assert run.returncode == 0 and f"{end} records" in said, said
         assert topics.state("t") == before
         topics.delete("t")
-        topics.create("t", 2, 1)
+        topics.create_topic("t", 2, 1)
         ottla(*restore, code=1, says="t already exists with 2 partitions, but the backup has 1")
 
 
@@ -340,7 +314,7 @@ def test_interrupted_node_restore(work: Path) -> None:
     """No command accepts the half-written directory, and the same restore completes it."""
     with Broker(Target.from_env(), work, PATIENT) as broker:
         topics = Topics(broker.bootstrap)
-        topics.create("t", 1, 1)
+        topics.create_topic("t", 1, 1)
         send(topics.producer(), "t", 0, range(20))
         records = topics.read("t")
         (backup,) = back_up([broker], work / "backups")
@@ -375,7 +349,7 @@ def test_compacted_since(work: Path) -> None:
     """A second run, as for a group that was active, knows its own records after compaction has been at work."""
     with Broker(Target.from_env(), work, {"log.cleaner.backoff.ms": "100"}) as broker:
         topics = Topics(broker.bootstrap)
-        topics.create("t", 1, 1, {"message.timestamp.type": "LogAppendTime"})
+        topics.create_topic("t", 1, 1, {"message.timestamp.type": "LogAppendTime"})
         for first in (0, 100, 200):
             send(topics.producer(linger_ms=200), "t", 0, range(first, first + 100), keys=150)
         (backup,) = back_up([broker], work / "backups")
@@ -405,10 +379,10 @@ def test_secured(work: Path) -> None:
         def allow(*operations: AclOperation) -> None:
             acls = [AclBinding(ResourceType.TOPIC, "new", ResourcePatternType.LITERAL, "User:app", "*", operation,
                                AclPermissionType.ALLOW) for operation in operations]
-            for created in topics.admin.create_acls(acls).values():
+            for created in topics.admin().create_acls(acls).values():
                 created.result(LIMIT_S)
 
-        topics.create("t", 1, 1)
+        topics.create_topic("t", 1, 1)
         send(topics.producer(), "t", 0, range(20))
         (backup,) = back_up([broker], work / "backups")
         restore = ("restore-topic", backup, "--topic", "t", "--as", "new", "--set", "retention.ms=-1",

@@ -7,13 +7,11 @@ import zlib
 from pathlib import Path
 
 import pytest
-from confluent_kafka import Consumer, TopicPartition
 from traffic import BATCHES, FORMAT_4, MIB, SATURATING_MB, SMALL_VOLUME, create, running, storage
 
 from bench import replay
 from harness import admin_requests, tiered
 from harness.operated import ENCRYPTED, OperatedCluster, produce
-from harness.reading import to_the_end
 from harness.sick_disk import flip_bit
 from harness.stores import must
 from harness.waiting import LIMIT_S, until
@@ -24,11 +22,7 @@ Digests = dict[tuple[int, int], tuple[bytes | None, int]]
 
 def contents(cluster: OperatedCluster) -> Digests:
     """The key and the checksum of the value of every record, by partition and offset."""
-    consumer = Consumer({"bootstrap.servers": cluster.bootstrap, "group.id": "reader", "enable.auto.commit": False,
-                         "enable.partition.eof": True, "check.crcs": True, "fetch.queue.backoff.ms": 1,
-                         "fetch.wait.max.ms": 20, "auto.offset.reset": "error", "log_level": 0})
-    consumer.assign([TopicPartition("busy", index, 0) for index in range(PARTITIONS)])
-    messages = to_the_end(consumer, "busy", PARTITIONS)
+    messages = cluster.consume("busy", PARTITIONS, start=0, fetch_queue_backoff_ms=1, auto_offset_reset="error")
     return {(one.partition(), one.offset()): (one.key(), zlib.crc32(one.value())) for one in messages}
 
 

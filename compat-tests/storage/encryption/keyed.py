@@ -4,18 +4,17 @@ import base64
 import hashlib
 import os
 import secrets
-import subprocess
-import time
 from pathlib import Path
 from typing import Any
 
-from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
+from confluent_kafka import Producer
 
 from harness import load
 from harness.broker import Broker, Target
+from harness.fixture import ClusterFixture, produce_all
 from harness.raw_client import RawClient
 from harness.teller import crc32c
-from harness.waiting import LIMIT_S, until
+from harness.waiting import until
 
 ROOT = "ottla.encryption.root.key"
 ENCRYPTED = {"ottla.encrypt": "true"}
@@ -46,14 +45,6 @@ def flags(settings: dict[str, str]) -> list[str]:
     return [word for key, value in settings.items() for word in ("--override", f"{key}={value}")]
 
 
-def ottla(*arguments: object, code: int = 0, says: str = "") -> str:
-    """Runs the program, which must end with `code` and say `says`. Returns all that it printed."""
-    done = subprocess.run([os.environ["OTTLA_BIN"], *map(str, arguments)], stdout=subprocess.PIPE,
-                          stderr=subprocess.STDOUT, text=True, timeout=LIMIT_S, check=False)
-    assert done.returncode == code and says in done.stdout, f"{arguments[0]}: code {done.returncode}: {done.stdout}"
-    return done.stdout
-
-
 def contents(*folders: Path) -> dict[Path, bytes]:
     """Every file below the folders. A running broker may delete some meanwhile."""
     found = {}
@@ -81,17 +72,13 @@ def plant_in_metadata(bootstrap: str, value: bytes) -> None:
 
 
 def producer(bootstrap: str, **settings: Any) -> Producer:
-    named = {key.replace("_", "."): value for key, value in settings.items()}
-    return Producer({"bootstrap.servers": bootstrap, "linger.ms": 0, **CLIENT, **named})
+    return ClusterFixture(bootstrap, settings=CLIENT).producer({"linger.ms": 0}, **settings)
 
 
 def send(client: Producer, topic: str, records: list[tuple[bytes, bytes]]) -> None:
     """Keys and values to partition 0; the value is a header, too."""
-    failed: list[Any] = []
-    for key, value in records:
-        client.produce(topic, value, key, 0, headers=[("copy", value)],
-                       on_delivery=lambda error, _: failed.append(error) if error else None)
-    assert not client.flush(LIMIT_S) and not failed, f"{topic}: {failed[:1]}"
+    produce_all(client, topic, [{"key": key, "value": value, "partition": 0, "headers": [("copy", value)]}
+                                for key, value in records])
 
 
 def numbered(value: bytes, count: int) -> list[tuple[bytes, bytes]]:
@@ -101,22 +88,7 @@ def numbered(value: bytes, count: int) -> list[tuple[bytes, bytes]]:
 
 def read(bootstrap: str, topic: str) -> list[Record]:
     """Offset, key and value of the committed records of partition 0, with their CRCs checked."""
-    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "reader", "enable.auto.commit": False, **CLIENT,
-                         "check.crcs": True, "enable.partition.eof": True, "fetch.wait.max.ms": 20})
-    consumer.assign([TopicPartition(topic, 0, -2)])
-    records: list[Record] = []
-    deadline = time.monotonic() + LIMIT_S
-    try:
-        while time.monotonic() < deadline:
-            message: Any = consumer.poll(0.1)
-            if message is not None and message.error():
-                assert message.error().code() == KafkaError._PARTITION_EOF, f"{topic}: {message.error()}"
-                return records
-            if message is not None:
-                records.append((message.offset(), message.key(), message.value()))
-    finally:
-        consumer.close()
-    raise TimeoutError(f"{topic} has no end")
+    return [(it.offset(), it.key(), it.value()) for it in ClusterFixture(bootstrap, settings=CLIENT).consume(topic, 1)]
 
 
 def fetch(broker: Broker, topic: str, offset: int = 0) -> tuple[int, bytes]:

@@ -4,10 +4,11 @@ from pathlib import Path
 
 from confluent_kafka import AcknowledgeType, ShareConsumer
 from confluent_kafka.admin import ResourceType
-from keyed import ENCRYPTED, SMALL, holders, keyed_broker, numbered, ottla, planted, producer, read, send
+from keyed import ENCRYPTED, SMALL, holders, keyed_broker, numbered, planted, producer, read, send
 
 from harness import load
 from harness.broker import Broker, Target
+from harness.cli import combined_output, ottla
 from harness.waiting import LIMIT_S, until
 
 SHARING = {"errors.deadletterqueue.auto.create.topics.enable": "true",
@@ -42,7 +43,7 @@ def test_dead_letters(work: Path) -> None:
             assert dead_letter(broker, topic, f"dlq.{topic}") == (value, value)
         load.create_topic(broker.bootstrap, "dlq.plain", 1, TAKES_DEAD_LETTERS)
         without_copy = dead_letter(broker, "secret", "dlq.plain")
-        status = ottla("encryption", "status", "--bootstrap-server", broker.bootstrap)
+        status = combined_output("encryption", "status", "--bootstrap-server", broker.bootstrap)
         assert "dlq.secret" in status and "dlq.public" not in status, status
     assert without_copy == (None, None) and "dead-letter records omit the key and value" in broker.log.read_text()
     assert holders(public, broker.data) and not holders(secret, work)

@@ -8,10 +8,11 @@ import tarfile
 import tempfile
 from pathlib import Path
 
-from keyed import ENCRYPTED, ROOT, flags, holders, keyed_broker, ottla, producer, read, send
+from keyed import ENCRYPTED, ROOT, flags, holders, keyed_broker, producer, read, send
 
 from harness import load
 from harness.broker import Broker
+from harness.cli import ottla
 from harness.waiting import LIMIT_S, until
 
 SAMPLE = Path(__file__).with_name("format-3.tar.xz")

@@ -6,12 +6,13 @@ from pathlib import Path
 
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import NewTopic
-from keyed import (ENCRYPTED, ROOT, SMALL, append, digests, fetch, flags, holders, keyed_broker, numbered, ottla,
-                   planted, producer, read, root_key, send)
+from keyed import (ENCRYPTED, ROOT, SMALL, append, digests, fetch, flags, holders, keyed_broker, numbered, planted,
+                   producer, read, root_key, send)
 
 from bench import wire
 from harness import load
 from harness.broker import Broker, Target
+from harness.cli import combined_output, ottla
 from harness.cluster import Cluster
 from harness.waiting import LIMIT_S, until
 
@@ -36,7 +37,7 @@ def test_refused_starts(work: Path) -> None:
             ({ROOT: key}, 1, "not the key itself"), ({ROOT: "command:exit 7"}, 1, "exit status: 7"),
             ({"ottla.encryption.key.ring": str(work / "none")}, 1, "is missing"),
             ({"ottla.encryption.key.ring": str(work / "older-ring")}, 1, "is an older copy")]:
-        said = ottla(*broker.target.command(broker)[1:], *flags(settings), code=code, says=says)
+        said = combined_output(*broker.target.command(broker)[1:], *flags(settings), code=code, says=says)
         assert key not in said and digests(broker.data) == before, f"{says}: something has changed"
     # A new root key in front of the old one takes its place.
     broker.env = {"ROOT_KEYS": f"{(work / 'other.key').read_bytes().split()[-1].decode()},{key}"}
@@ -122,7 +123,7 @@ def test_old_backup(work: Path) -> None:
         ottla("restore-topic", work / "backup", "--topic", "retired", "--as", "again", *keys, "--bootstrap-server",
               broker.bootstrap, code=1, says="which was retired")
     ottla("verify", work / "backup", *keys, says="retired keys")
-    assert secret.decode() not in ottla("dump", work / "backup", "--topic", "retired", "--records", *keys)
+    assert secret.decode() not in combined_output("dump", work / "backup", "--topic", "retired", "--records", *keys)
     ottla("restore", work / "backup", work / "restored")
     shutil.copy(broker.data / "key-ring", work / "restored")
     broker.data = work / "restored"

@@ -8,12 +8,13 @@ from pathlib import Path
 
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, TopicPartition
 from confluent_kafka.admin import ConfigResource, ResourceType
-from keyed import (ENCRYPTED, ROOT, SMALL, append, contents, fetch, flags, holders, keyed_broker, numbered, ottla,
+from keyed import (ENCRYPTED, ROOT, SMALL, append, contents, fetch, flags, holders, keyed_broker, numbered,
                    plant_in_metadata, planted, producer, read, root_key, send, with_crc)
 
 from bench import wire
 from harness import load
 from harness.broker import Broker
+from harness.cli import combined_output, ottla
 from harness.cluster import Cluster
 from harness.raw_client import RawClient
 from harness.sick_disk import flip_bits
@@ -69,7 +70,7 @@ def test_planted_value(work: Path) -> None:
 
 def key_ids(directory: Path, key: dict[str, str]) -> set[bytes]:
     """The keys that encrypt the batches of a stopped node."""
-    lines = map(json.loads, ottla("dump", directory, "--json", *flags(key)).splitlines())
+    lines = map(json.loads, combined_output("dump", directory, "--json", *flags(key)).splitlines())
     return {bytes.fromhex(line["encryptionKeyId"]) for line in lines if line.get("encryptionKeyId")}
 
 
@@ -149,7 +150,7 @@ def test_changed_byte(work: Path) -> None:
             load.create_topic(broker.bootstrap, topic, 1)
             assert append(broker, topic, batch) == 0
         assert append(broker, "other", with_crc(batch[:22] + b"\x07" + batch[23:])) != 0, "no client sends envelopes"
-    line = json.loads(ottla("dump", broker.data, "--topic", "changed", "--json", *flags(key)).splitlines()[1])
+    line = json.loads(combined_output("dump", broker.data, "--topic", "changed", "--json", *flags(key)).splitlines()[1])
     file = Path(line["file"]).relative_to(broker.data)
     original = broker.data
     for name, change in (("flipped", b"\x01"), ("unnoticed", UNNOTICED)):

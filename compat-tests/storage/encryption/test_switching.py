@@ -9,9 +9,10 @@ from pathlib import Path
 
 import pytest
 from confluent_kafka import ConsumerGroupTopicPartitions, TopicPartition
-from keyed import ENCRYPTED, ROOT, flags, holders, keyed_broker, ottla, plant_in_metadata, planted, producer, read, send
+from keyed import ENCRYPTED, ROOT, flags, holders, keyed_broker, plant_in_metadata, planted, producer, read, send
 
 from harness import load
+from harness.cli import ottla
 from harness.last_sync import killed_after_sync
 from harness.report import Report
 from harness.seed import SEEDED

@@ -4,7 +4,7 @@ import json
 import threading
 from pathlib import Path
 
-from rig import KEPT, KEY, PLANTED, QUIET, Site, holders, ottla, root_key, send, without_key
+from rig import KEPT, KEY, PLANTED, QUIET, ErasureCluster, holders, ottla, root_key, send, without_key
 
 from harness.broker import Broker, Target
 from harness.cluster import Cluster
@@ -12,14 +12,14 @@ from harness.waiting import LIMIT_S, until
 
 EAGER_TIER = {"remote.log.manager.task.interval.ms": "100", "log.retention.check.interval.ms": "100",
               "ottla.tier.delete.delay.ms": "500", "ottla.tier.restore.point.interval.ms": "500"}
-TIERED = {"remote_storage_enable": "true", "retention_ms": "-1", "local_retention_bytes": "1100000"}
+TIERED = {"remote.storage.enable": "true", "retention.ms": "-1", "local.retention.bytes": "1100000"}
 
 
-def is_in_sync(site: Site, topic: str, replicas: int) -> bool:
+def is_in_sync(site: ErasureCluster, topic: str, replicas: int) -> bool:
     return all(len(partition.isrs) == replicas for partition in site.partitions(topic))
 
 
-def erase_while_away(cluster: Cluster, site: Site, *options: str) -> None:
+def erase_while_away(cluster: Cluster, site: ErasureCluster, *options: str) -> None:
     """Node 3 is killed before the order, and is the only replica that is read in the end."""
     kept, away = without_key(site.read("t")), cluster.node(3)
     away.kill()
@@ -54,8 +54,8 @@ def prove(work: Path, node: Broker, folder: Path) -> None:
 def test_retired_keys(work: Path) -> None:
     """With retired keys, no replica and no older backup gives the planted value, even with all keys that are left."""
     with Cluster(work, 3, {**QUIET, **root_key(work), "ottla.encrypt": "true"}) as cluster:
-        site = Site(work, cluster.bootstrap)
-        site.create("t", 2, 3)
+        site = ErasureCluster(work, cluster.bootstrap)
+        site.create_topic("t", 2, 3)
         send(site.producer(), "t", 200, 2)
         send(site.producer(compression_type="zstd"), "t", 200, 2)
         backups = {node: work / f"backup-{node.number}" for node in (cluster.node(1), cluster.node(3))}
@@ -80,8 +80,8 @@ def tiered(work: Path, *options: str) -> None:
     bucket.mkdir()
     encrypted = {**root_key(work), "ottla.encrypt": "true"} if options else {}
     with Cluster(work, 3, {**QUIET, **EAGER_TIER, **encrypted, "ottla.tier.url": f"file://{bucket}"}) as cluster:
-        site = Site(work, cluster.bootstrap)
-        site.create("t", 1, 3, **TIERED)
+        site = ErasureCluster(work, cluster.bootstrap)
+        site.create_topic("t", 1, 3, TIERED)
         send(site.producer(), "t", 4000, padding=1000)
         until("the first records are only in the tier", lambda: site.local_start("t") > 1000)
         keys = set(bucket.rglob("keys/*"))
@@ -109,8 +109,8 @@ def test_tier_given_up(work: Path) -> None:
     """Without ottla.tier.url an order still ends, and its receipt names the old bucket as not reached."""
     (bucket := work / "bucket").mkdir()
     with Broker(Target.from_env(), work, {**QUIET, **EAGER_TIER, "ottla.tier.url": f"file://{bucket}"}) as broker:
-        site = Site(work, broker.bootstrap)
-        site.create("t")
+        site = ErasureCluster(work, broker.bootstrap)
+        site.create_topic("t")
         send(site.producer(), "t", 20)
         until("the tier is used", lambda: list(bucket.rglob("restore/*")))
         broker.stop()
@@ -123,8 +123,8 @@ def test_tier_given_up(work: Path) -> None:
 def test_moved(work: Path) -> None:
     """A replica that has left a node, and one that has just been made, leave nothing either."""
     with Cluster(work, 1, {**QUIET, "min.insync.replicas": "1"}, brokers=1) as cluster:
-        site = Site(work, cluster.bootstrap)
-        site.create("t")
+        site = ErasureCluster(work, cluster.bootstrap)
+        site.create_topic("t", replicas=1)
         send(site.producer(), "t", 200)
         kept, (old,) = without_key(site.read("t")), site.partitions("t")[0].replicas
         site.reassign("t", [3 - old])
@@ -138,8 +138,8 @@ def test_moved(work: Path) -> None:
 def test_under_load(work: Path) -> None:
     """Keys are retired while a producer writes and the leader is killed: all else that was acknowledged is there."""
     with Cluster(work, 3, {**QUIET, **root_key(work), "ottla.encrypt": "true"}) as cluster:
-        site = Site(work, cluster.bootstrap)
-        site.create("t", 2, 3)
+        site = ErasureCluster(work, cluster.bootstrap)
+        site.create_topic("t", 2, 3)
         producer = site.producer()
         send(producer, "t", 4000, 2, padding=1000)
         kept, written, stop = without_key(site.read("t")), list[bytes](), threading.Event()
@@ -174,10 +174,10 @@ def test_new_root_key(work: Path) -> None:
                       brokers=1)
     cluster.node(1).settings["process.roles"] = "controller"
     with cluster:
-        site = Site(work, cluster.node(2).bootstrap)
-        site.create("t")
+        site = ErasureCluster(work, cluster.node(2).bootstrap)
+        site.create_topic("t", replicas=1)
         send(site.producer(), "t", 20)
-        old = json.loads(site.run("encryption", "status", "--json"))["nodes"][0]["root"]
+        old = json.loads(site.run("encryption", "status", "--json").stdout)["nodes"][0]["root"]
         key, new = work / "root.key", ottla(work, "encryption", "new-root-key")
         key.write_text(new + key.read_text())
         site.order("encryption", "rotate-root")
@@ -192,14 +192,14 @@ def test_new_root_key(work: Path) -> None:
 def test_deleted_topic(work: Path) -> None:
     """Its backup can be read until the keys of deleted topics are retired; other topics keep theirs."""
     with Broker(Target.from_env(), work, {**QUIET, **root_key(work), "ottla.encrypt": "true"}) as broker:
-        site = Site(work, broker.bootstrap)
+        site = ErasureCluster(work, broker.bootstrap)
         for topic in ("t", "other"):
-            site.create(topic)
+            site.create_topic(topic)
             send(site.producer(), topic, 20)
         ottla(work, "backup", "--data-dir", broker.data, work / "backup")
-        site.admin.delete_topics(["t"])["t"].result()
+        site.admin().delete_topics(["t"])["t"].result()
         assert PLANTED.decode() in dump(work, work / "backup", broker)
-        receipt = json.loads(site.run("encryption", "retire", "--deleted", "--json", "--yes"))
+        receipt = json.loads(site.run("encryption", "retire", "--deleted", "--json", "--yes").stdout)
         assert len(receipt["order"]["nodes"][0][1]["keys_destroyed"]) == 1
         assert "10,000 other topics have been deleted" in " ".join(receipt["out_of_reach"])
         assert PLANTED.decode() not in dump(work, work / "backup", broker, says="which was retired")

@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from rig import KEPT, PLANTED, QUIET, Site, holders, ottla, root_key, send, without_key
+from rig import KEPT, PLANTED, QUIET, ErasureCluster, holders, ottla, root_key, send, without_key
 
 from harness.broker import Broker, Target
 from harness.report import Report
@@ -52,18 +52,18 @@ def kill_until(broker: Broker, is_done: Callable[[], bool]) -> int:
     raise AssertionError("the work does not end")
 
 
-def filled(work: Path, broker: Broker) -> Site:
+def filled(work: Path, broker: Broker) -> ErasureCluster:
     """A topic of three megabytes, in two partitions."""
     source = broker.settings.get("ottla.encryption.root.key")
     (work / "keys.properties").write_text(f"ottla.encryption.root.key={source}\n" if source else "")
-    site = Site(work, broker.bootstrap)
-    site.create("t", 2)
+    site = ErasureCluster(work, broker.bootstrap)
+    site.create_topic("t", 2)
     send(site.producer(), "t", 3000, 2, padding=1000)
     return site
 
 
-def are_complete(site: Site) -> bool:
-    return all(receipt["is_complete"] for receipt in json.loads(site.run("erase", "--list", "--json")))
+def are_complete(site: ErasureCluster) -> bool:
+    return all(receipt["is_complete"] for receipt in json.loads(site.run("erase", "--list", "--json").stdout))
 
 
 def test_killed_while_erasing(work: Path, report: Report) -> None:
@@ -82,7 +82,7 @@ def test_killed_while_keys_change(work: Path, report: Report) -> None:
         site = filled(work, broker)
         records = site.read("t")
         assert holders(KEPT, broker.data)
-        site.configure("t", "ottla.encrypt", "true")
+        site.alter_configs("t", {"ottla.encrypt": "true"})
         kills = [kill_until(broker, lambda: site.is_wholly_encrypted("t"))]
         assert site.read("t") == records and not holders(KEPT, work) and not holders(PLANTED, work)
 

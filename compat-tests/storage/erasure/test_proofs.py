@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 from test_cluster import EAGER_TIER
-from rig import KEY, PLANTED, QUIET, Site, holders, ottla, root_key, send
+from rig import KEY, PLANTED, QUIET, ErasureCluster, holders, ottla, root_key, send
 
 from harness import buckets
 from harness.broker import Broker, Target
@@ -28,23 +28,23 @@ def overrides(settings: dict[str, str]) -> list[str]:
     return [f"--override={name}={value}" for name, value in settings.items()]
 
 
-def delete(site: Site, topic: str) -> None:
-    site.admin.delete_topics([topic])[topic].result(LIMIT_S)
-    until(f"{topic} is deleted", lambda: topic not in site.admin.list_topics(timeout=LIMIT_S).topics)
+def delete(site: ErasureCluster, topic: str) -> None:
+    site.admin().delete_topics([topic])[topic].result(LIMIT_S)
+    until(f"{topic} is deleted", lambda: topic not in site.admin().list_topics(timeout=LIMIT_S).topics)
 
 
 def test_backup_of_an_earlier_topic(work: Path) -> None:
     """A topic is deleted and recreated. The backup of the first still has the key, beyond the end of the second."""
     key = root_key(work)
     with Broker(Target.from_env(), work, {**QUIET, **key}) as broker:
-        site = Site(work, broker.bootstrap)
+        site = ErasureCluster(work, broker.bootstrap)
         for topic in ("t", "secret", "other"):
-            site.create(topic, 2, ottla_encrypt=str(topic == "secret").lower())
+            site.create_topic(topic, 2, ottla_encrypt=str(topic == "secret").lower())
             send(site.producer(), topic, 28, 2)
         ottla(work, "backup", "--copy", "--data-dir", broker.data, work / "backup")
         for topic in ("t", "secret"):
             delete(site, topic)
-            site.create(topic, ottla_encrypt=str(topic == "secret").lower())
+            site.create_topic(topic, ottla_encrypt=str(topic == "secret").lower())
             send(site.producer(), topic, 2)
             site.erase(topic, "--receipt", f"{topic}.json")
     keys = ("--key-ring", broker.data / "key-ring", *overrides(key))
@@ -58,12 +58,12 @@ def test_backup_of_an_earlier_topic(work: Path) -> None:
 def test_later_topic(work: Path) -> None:
     """In a topic that gets the name after the erasure, new records with the key stay, and old ones are findings."""
     with Broker(Target.from_env(), work, QUIET) as broker:
-        site = Site(work, broker.bootstrap)
-        site.create("t")
+        site = ErasureCluster(work, broker.bootstrap)
+        site.create_topic("t")
         send(site.producer(), "t", 8)
         given_ms = site.erase("t", "--receipt", "receipt.json")["given_ms"]
         delete(site, "t")
-        site.create("t")
+        site.create_topic("t")
         producer = site.producer()
         for timestamp, code in ((given_ms + 1, 0), (given_ms - 1, 1)):
             producer.produce("t", PLANTED, KEY, timestamp=timestamp)
@@ -77,15 +77,15 @@ def test_nothing_found(work: Path) -> None:
     cluster = Cluster(work, 1, {**QUIET, "min.insync.replicas": "1"}, brokers=1)
     cluster.node(1).settings["process.roles"] = "controller"
     with cluster:
-        site = Site(work, cluster.node(2).bootstrap)
+        site = ErasureCluster(work, cluster.node(2).bootstrap)
         ottla(work, "backup", "--copy", "--data-dir", cluster.node(2).data, "empty")
-        site.create("t")
+        site.create_topic("t", replicas=1)
         send(site.producer(), "t", 8)
         ottla(work, "backup", "--copy", "--data-dir", cluster.node(2).data, "broker")
         ottla(work, "backup", "--copy", "--data-dir", cluster.node(1).data, "controller")
         delete(site, "t")
         for topic in ("t", "other"):
-            site.create(topic)
+            site.create_topic(topic, replicas=1)
             send(site.producer(), topic, 8)
         site.erase("t", "--receipt", "receipt.json")
     assert "proved" not in ottla(work, *VERIFY, "empty", code=2, says="nothing was checked")
@@ -100,11 +100,11 @@ def test_tier_of_an_earlier_topic(work: Path) -> None:
     (bucket := work / "bucket").mkdir()
     tier = {"ottla.tier.url": f"file://{bucket}"}
     with Broker(Target.from_env(), work, {**QUIET, **EAGER_TIER, **tier}) as broker:
-        site = Site(work, broker.bootstrap)
+        site = ErasureCluster(work, broker.bootstrap)
 
         def upload(topic: str) -> list[Path]:
             before = set(holders(PLANTED, *bucket.glob("*/packs")))
-            site.create(topic, cleanup_policy="compact")
+            site.create_topic(topic, cleanup_policy="compact")
             producer = site.producer()
             producer.produce(topic, PLANTED, KEY)
             assert not producer.flush(LIMIT_S)
@@ -136,8 +136,8 @@ def test_versioned_bucket(work: Path) -> None:
     with buckets.store("moto", work) as store:
         verify = (*VERIFY, *overrides(store.settings()))
         with Broker(Target.from_env(), work, {**QUIET, **EAGER_TIER, **store.settings()}) as broker:
-            site = Site(work, broker.bootstrap)
-            site.create("t", cleanup_policy="compact")
+            site = ErasureCluster(work, broker.bootstrap)
+            site.create_topic("t", cleanup_policy="compact")
             producer = site.producer()
             for key in (KEY, b"bob"):
                 producer.produce("t", b"value", key)
@@ -157,14 +157,14 @@ def test_versioned_bucket(work: Path) -> None:
 def test_keys_without_a_match(work: Path) -> None:
     """The receipt itself warns, as text and as JSON, and the exit code is 0."""
     with Broker(Target.from_env(), work, QUIET) as broker:
-        site = Site(work, broker.bootstrap)
-        site.create("t")
+        site = ErasureCluster(work, broker.bootstrap)
+        site.create_topic("t")
         send(site.producer(), "t", 4)
         erase = ("erase", "--topic", "t", "--key")
-        assert "WARNING: no key matched" in site.run(*erase, "typo", says="ottla: warning: no key matched")
+        assert "WARNING: no key matched" in site.run(*erase, "typo", says="ottla: warning: no key matched").stdout
         assert json.loads((work / "erasure-t-1.json").read_text())["warnings"]
-        assert "WARNING: at least 1 of 2 keys matched no record" in site.run(*erase, "typo", "--key", "key 2")
-        assert json.loads(site.run(*erase, KEY.decode(), "--json"))["warnings"] == []
+        assert "WARNING: at least 1 of 2 keys matched no record" in site.run(*erase, "typo", "--key", "key 2").stdout
+        assert json.loads(site.run(*erase, KEY.decode(), "--json").stdout)["warnings"] == []
 
 
 def test_receipt_of_version_0_1(work: Path) -> None:
@@ -176,8 +176,8 @@ def test_receipt_of_version_0_1(work: Path) -> None:
 
 def write_old_receipt(work: Path) -> None:
     with Broker(Target.from_env(), work, QUIET) as broker:
-        site = Site(work, broker.bootstrap)
-        site.create("t")
+        site = ErasureCluster(work, broker.bootstrap)
+        site.create_topic("t")
         send(site.producer(), "t", 8)
         ottla(work, "backup", "--copy", "--data-dir", broker.data, "before")
         site.erase("t", "--receipt", "receipt.json")
@@ -192,12 +192,14 @@ def test_many_large_jobs(work: Path) -> None:
     """After 200 jobs of 10,000 keys each, all are listed, and the first still gives its whole receipt."""
     (work / "keys").write_text("".join(f"key {number}\n" for number in range(10_000)))
     with Broker(Target.from_env(), work, QUIET) as broker:
-        site = Site(work, broker.bootstrap)
-        site.create("t")
+        site = ErasureCluster(work, broker.bootstrap)
+        site.create_topic("t")
         for _job in range(200):
-            site.run("erase", "--topic", "t", "--keys-file", "keys", "--timeout", 0, "--receipt", "last", code=None)
+            done = site.run("erase", "--topic", "t", "--keys-file", "keys", "--timeout", 0, "--receipt", "last",
+                            code=None)
+            assert done.returncode in (0, 3), done
         site.order("erase", "--order", 200)
-        assert site.run("erase", "--list").count("erase 10,000 keys from topic t") == 200
+        assert site.run("erase", "--list").stdout.count("erase 10,000 keys from topic t") == 200
         assert len(site.order("erase", "--order", 1)["hashes"]) == 10_000
 
 

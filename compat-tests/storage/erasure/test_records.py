@@ -4,7 +4,7 @@ from pathlib import Path
 
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AclBinding, AclOperation, AclPermissionType, ResourcePatternType, ResourceType
-from rig import KEPT, KEY, PLANTED, QUIET, Site, holders, ottla, root_key, send, without_key
+from rig import KEPT, KEY, PLANTED, QUIET, ErasureCluster, holders, ottla, root_key, send, without_key
 
 from harness.broker import Broker, Target
 from harness.raw_client import RawClient
@@ -14,9 +14,9 @@ from harness.waiting import LIMIT_S, until
 def test_batches_and_transactions(work: Path) -> None:
     """Every codec, committed, aborted and open transactions, and a batch that is partly deleted."""
     with Broker(Target.from_env(), work, QUIET) as broker:
-        site = Site(work, broker.bootstrap)
-        site.create("t", 2)
-        site.create("other")
+        site = ErasureCluster(work, broker.bootstrap)
+        site.create_topic("t", 2)
+        site.create_topic("other")
         producers = [site.producer(compression_type=codec) for codec in ("none", "gzip", "snappy", "lz4", "zstd")]
         for producer in producers:
             send(producer, "t", 100, 2)
@@ -29,7 +29,7 @@ def test_batches_and_transactions(work: Path) -> None:
             send(writer, "t", 30, 2)
             if end:
                 end(LIMIT_S)
-        next(iter(site.admin.delete_records([TopicPartition("t", 0, 3)]).values())).result(LIMIT_S)
+        next(iter(site.admin().delete_records([TopicPartition("t", 0, 3)]).values())).result(LIMIT_S)
         everything, stable = site.read("t"), site.read("t", "read_committed")
         assert holders(PLANTED, broker.data)
         ottla(work, "backup", "--data-dir", broker.data, work.with_name("backup-before-erasure"))
@@ -57,8 +57,8 @@ def test_batches_and_transactions(work: Path) -> None:
 def test_hidden_at_once(work: Path) -> None:
     """While the pass is held up by its rate, and after a kill, no consumer gets what is still on the disk."""
     with Broker(Target.from_env(), work, {**QUIET, "log.cleaner.io.max.bytes.per.second": "1000"}) as broker:
-        site = Site(work, broker.bootstrap)
-        site.create("t")
+        site = ErasureCluster(work, broker.bootstrap)
+        site.create_topic("t")
         send(site.producer(), "t", 3000, padding=1000)
         kept = without_key(site.read("t"))
         site.erase("t", "--timeout", 0, code=3)
@@ -76,8 +76,8 @@ def test_hidden_at_once(work: Path) -> None:
 def test_compacted(work: Path) -> None:
     """The cleaner is at work during the erasure, brings nothing back, and goes on afterwards."""
     with Broker(Target.from_env(), work, {**QUIET, "ottla.seal.delay.ms": "0"}) as broker:
-        site = Site(work, broker.bootstrap)
-        site.create("compacted", cleanup_policy="compact", segment_ms="50", min_cleanable_dirty_ratio="0")
+        site = ErasureCluster(work, broker.bootstrap)
+        site.create_topic("compacted", cleanup_policy="compact", segment_ms="50", min_cleanable_dirty_ratio="0")
         producer = site.producer()
         for _round in range(6):
             send(producer, "compacted", 700, padding=1000)
@@ -98,18 +98,18 @@ def test_moving_between_directories(work: Path) -> None:
     """The order waits for the move, whose copy has the records; then neither directory has them."""
     old, new = work / "old", work / "new"
     with Broker(Target.from_env(), work, {**QUIET, "log.dirs": f"{old},{new}"}) as broker:
-        site = Site(work, broker.bootstrap)
-        site.create("t")
+        site = ErasureCluster(work, broker.bootstrap)
+        site.create_topic("t")
         send(site.producer(), "t", 5000, padding=1000)
         kept = without_key(site.read("t"))
         old, new = (old, new) if holders(PLANTED, old) else (new, old)
-        site.configure("1", "replica.alter.log.dirs.io.max.bytes.per.second", "1000", ResourceType.BROKER)
+        site.alter_configs("1", {"replica.alter.log.dirs.io.max.bytes.per.second": "1000"}, "broker")
         RawClient(broker.bootstrap).call("AlterReplicaLogDirs", 1,
                                          dirs=[{"path": str(new), "topics": [{"name": "t", "partitions": [0]}]}])
         until("the copy has begun", lambda: holders(PLANTED, new))
         site.erase("t", "--timeout", 2, code=3)
         assert site.read("t") == kept
-        site.configure("1", "replica.alter.log.dirs.io.max.bytes.per.second", "1000000000", ResourceType.BROKER)
+        site.alter_configs("1", {"replica.alter.log.dirs.io.max.bytes.per.second": "1000000000"}, "broker")
         broker.kill()
         broker.start()
         site.order("erase", "--order", 1)
@@ -119,28 +119,28 @@ def test_moving_between_directories(work: Path) -> None:
 def test_encryption_off_and_on(work: Path) -> None:
     """What was written plain in between is encrypted too, and the broker says each time when it is done."""
     with Broker(Target.from_env(), work, {**QUIET, **root_key(work)}) as broker:
-        site = Site(work, broker.bootstrap)
-        site.create("t", 2)
+        site = ErasureCluster(work, broker.bootstrap)
+        site.create_topic("t", 2)
         for _round in range(2):
             send(site.producer(), "t", 50, 2)
             assert holders(KEPT, broker.data)
-            site.configure("t", "ottla.encrypt", "true")
+            site.alter_configs("t", {"ottla.encrypt": "true"})
             until("t is encrypted", lambda: site.is_wholly_encrypted("t"))
             assert not holders(KEPT, work)
-            site.configure("t", "ottla.encrypt", "false")
+            site.alter_configs("t", {"ottla.encrypt": "false"})
         assert len(site.read("t")) == 100 and broker.log.read_text().count("fully encrypted on this node") == 2
 
 
 def test_refusals(work: Path) -> None:
     """An order that cannot be carried out is not taken."""
     with Broker(Target.from_env(), work, QUIET) as broker:
-        site = Site(work, broker.bootstrap)
-        site.create("t")
+        site = ErasureCluster(work, broker.bootstrap)
+        site.create_topic("t")
         site.producer(transactional_id="w").init_transactions(LIMIT_S)
         site.run("erase", "--topic", "none", "--key", "k", code=1, says='topic "none" does not exist')
         site.run("erase", "--topic", "__transaction_state", "--key", "k", code=1, says="coordinator state")
         site.run("erase", "--topic", "t", "--key", "k", "--retire-keys", "-y", code=1, says="ottla.encryption.root.key")
-        assert site.run("erase", "--list", "--json").strip() == "[]"
+        assert site.run("erase", "--list", "--json").stdout.strip() == "[]"
 
 
 def test_rights(work: Path) -> None:
@@ -148,16 +148,16 @@ def test_rights(work: Path) -> None:
     guarded = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
                "allow.everyone.if.no.acl.found": "true", "ottla.encrypt": "true"}
     with Broker(Target.from_env(), work, {**QUIET, **root_key(work), **guarded}) as broker:
-        site = Site(work, broker.bootstrap)
+        site = ErasureCluster(work, broker.bootstrap)
 
         def deny(kind: ResourceType, name: str, denied: AclOperation) -> None:
             rules = [(AclOperation.ALL, AclPermissionType.ALLOW), (denied, AclPermissionType.DENY)]
             acls = [AclBinding(kind, name, ResourcePatternType.LITERAL, "User:*", "*", *rule) for rule in rules]
-            for created in site.admin.create_acls(acls).values():
+            for created in site.admin().create_acls(acls).values():
                 created.result(LIMIT_S)
 
-        site.create("t")
-        site.create("open")
+        site.create_topic("t")
+        site.create_topic("open")
         assert site.erase("t")["hashes"]
         deny(ResourceType.TOPIC, "t", AclOperation.DELETE)
         deny(ResourceType.BROKER, "kafka-cluster", AclOperation.ALTER)

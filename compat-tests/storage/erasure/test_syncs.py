@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 from test_cluster import EAGER_TIER, TIERED, prove
-from rig import KEY, QUIET, Site, ottla, root_key, send, without_key
+from rig import KEY, QUIET, ErasureCluster, ottla, root_key, send, without_key
 
 from harness.broker import Broker, Target
 from harness.last_sync import killed_after_sync
@@ -33,8 +33,8 @@ class Trial:
                     "ottla.tier.url": f"file://{self.place / 'bucket'}"}
         self.broker = Broker(Target.from_env(), self.place, settings)
         with self.broker:
-            self.site = Site(self.place, self.broker.bootstrap)
-            self.site.create("t", 1, 1, **TIERED)
+            self.site = ErasureCluster(self.place, self.broker.bootstrap)
+            self.site.create_topic("t", 1, 1, TIERED)
             send(self.site.producer(), "t", 4000, padding=1000)
             until("the first records are only in the tier", lambda: self.site.local_start("t") > 1000)
             self.records = self.site.read("t")
@@ -67,7 +67,7 @@ class Trial:
         """The order is completed, and after another kill all other records are read with the newest keys alone."""
         site, erases, changes_root = self.site, "erase" in self.command, "rotate-root" in self.command
         with self.broker as broker:
-            if not json.loads(site.run("erase", "--list", "--json")):
+            if not json.loads(site.run("erase", "--list", "--json").stdout):
                 site.order(*self.command, *(["--restarted"] if changes_root else []))
             site.order("erase", "--order", 1, "--receipt", "receipt.json")
             send(site.producer(), "t", 10)

@@ -4,11 +4,11 @@ import struct
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from confluent_kafka import Producer
 
-from storage.erasure.rig import KEY, QUIET, Site, ottla
+from storage.erasure.rig import KEY, QUIET, ErasureCluster, ottla
 from harness.broker import Broker, Target
 from harness.raw_client import RawClient
 from harness.waiting import LIMIT_S, until
@@ -53,7 +53,7 @@ SHAPES = {
 TRANSACTIONS = Log([4], (0, 1, 6, 8, 10))
 
 
-def write(site: Site, topic: str, words: str) -> list[int]:
+def write(site: ErasureCluster, topic: str, words: str) -> list[int]:
     """Appends compressed batches. Returns the offsets, counted from the first, that an erasure leaves."""
     is_single = all(len(word) == 1 for word in words.split())
     producer = site.producer(enable_idempotence=False, batch_num_messages=1 if is_single else 100, linger_ms=1000,
@@ -71,7 +71,7 @@ def send(producer: Producer, topic: str, letter: str, timestamp: int = 0) -> Non
     producer.produce(topic, b"v" * 100, KEY if letter == "x" else letter.encode(), 0, timestamp=timestamp)
 
 
-def write_transactions(site: Site, topic: str) -> None:
+def write_transactions(site: ErasureCluster, topic: str) -> None:
     """Two aborted transactions that overlap, of which the first is erased; then three committed ones."""
     first, second = (site.producer(transactional_id=f"{topic}-{number}") for number in (1, 2))
     for producer, letter in ((first, "x"), (second, "n")):
@@ -89,18 +89,18 @@ def write_transactions(site: Site, topic: str) -> None:
     until("the last marker is written", lambda: RawClient(site.bootstrap).end_offset(topic) == 10)
 
 
-def write_shapes(site: Site, origin: str, **settings: str) -> dict[str, Log]:
+def write_shapes(site: ErasureCluster, origin: str, **settings: Any) -> dict[str, Log]:
     """A topic ORIGIN-SHAPE for each shape, not yet erased."""
     logs = {}
     for shape, (words, positions) in SHAPES.items():
-        site.create(topic := f"{origin}-{shape}", 1, 1, **settings)
+        site.create_topic(topic := f"{origin}-{shape}", 1, 1, **settings)
         logs[topic] = Log(write(site, topic, words), positions)
-    site.create(topic := f"{origin}-transactions", 1, 1, **settings)
+    site.create_topic(topic := f"{origin}-transactions", 1, 1, **settings)
     write_transactions(site, topic)
     return {**logs, topic: TRANSACTIONS}
 
 
-def erase(site: Site, logs: dict[str, Log]) -> dict[str, Log]:
+def erase(site: ErasureCluster, logs: dict[str, Log]) -> dict[str, Log]:
     for topic in logs:
         site.erase(topic)
     return logs
@@ -132,7 +132,7 @@ def count_empty(bootstrap: str, topic: str) -> int:
 def imported(work: Path, target: Broker) -> dict[str, Log]:
     """Erased logs go into Kafka's format, and from there into the directory of `target`."""
     with Broker(Target.from_env(), work, SETTINGS, "exported") as source:
-        site = Site(work, source.bootstrap)
+        site = ErasureCluster(work, source.bootstrap)
         logs = erase(site, write_shapes(site, "imported"))
     (work / "kafka.properties").write_text(KAFKA_PROPERTIES)
     ottla(work, "export", source.data, "--data-dir", work / "kafka", "--config", work / "kafka.properties")
@@ -140,10 +140,10 @@ def imported(work: Path, target: Broker) -> dict[str, Log]:
     return logs
 
 
-def mirrored(work: Path, target: Site) -> dict[str, Log]:
+def mirrored(work: Path, target: ErasureCluster) -> dict[str, Log]:
     """The copy of erased logs must have the batches of its source, including the empty ones."""
     with Broker(Target.from_env(), work, SETTINGS, "source") as source:
-        site = Site(work, source.bootstrap)
+        site = ErasureCluster(work, source.bootstrap)
         logs = erase(site, write_shapes(site, "mirrored"))
         (work / "source.properties").write_text(f"bootstrap.servers={source.bootstrap}\n")
         target.run("cluster-mirrors", "--mirror", "old", "--create", "--mirror-config", work / "source.properties")
@@ -159,20 +159,20 @@ def restored(work: Path, broker: Broker, erased: dict[str, Log]) -> dict[str, Lo
     logs = {}
     for topic, log in erased.items():
         logs[copy := topic.replace("erased", "restored")] = log
-        Site(work, broker.bootstrap).run("restore-topic", work / "backup", "--topic", topic, "--as", copy)
+        ErasureCluster(work, broker.bootstrap).run("restore-topic", work / "backup", "--topic", topic, "--as", copy)
     return logs
 
 
-def tiered(site: Site) -> dict[str, Log]:
+def tiered(site: ErasureCluster) -> dict[str, Log]:
     logs = write_shapes(site, "tiered", **TIERED)
     for topic, log in logs.items():
         until(f"{topic} is only in the tier", lambda: site.local_start(topic) == log.positions[-1])
     return erase(site, logs)
 
 
-def compacted(site: Site) -> dict[str, Log]:
+def compacted(site: ErasureCluster) -> dict[str, Log]:
     """Compaction keeps the last batch of each producer, without its record."""
-    site.create("compacted", cleanup_policy="compact", segment_ms="100", min_cleanable_dirty_ratio="0")
+    site.create_topic("compacted", cleanup_policy="compact", segment_ms="100", min_cleanable_dirty_ratio="0")
     for step, letter in enumerate("akkkkbc"):
         send(producer := site.producer(), "compacted", letter, timestamp=1_700_000_000_000 + step * 10_000)
         assert not producer.flush(LIMIT_S)
@@ -187,7 +187,7 @@ def broker_with_gaps(work: Path) -> Iterator[tuple[Broker, dict[str, Log]]]:
     broker = Broker(Target.from_env(), work, {**SETTINGS, "ottla.tier.url": f"file://{work / 'bucket'}"})
     logs = imported(work, broker)
     with broker:
-        site = Site(work, broker.bootstrap)
+        site = ErasureCluster(work, broker.bootstrap)
         erased = erase(site, write_shapes(site, "erased"))
         logs |= erased | restored(work, broker, erased) | mirrored(work, site) | tiered(site) | compacted(site)
         for origin in ("erased", "imported", "mirrored", "tiered"):

@@ -8,10 +8,9 @@ from pathlib import Path
 import pytest
 from clients import CONSUMERS, ONLY_BY_RECORDS, SHARE_CONSUMERS, WITHOUT_TRANSACTIONS, Follower, following
 from confluent_kafka import Consumer, KafkaError, TopicPartition
-from confluent_kafka.admin import ResourceType
 from logs import Log, broker_with_gaps, write
 
-from storage.erasure.rig import Site
+from storage.erasure.rig import ErasureCluster
 from harness.broker import Broker
 from harness.gauges import metrics
 from harness.raw_client import RawClient
@@ -36,8 +35,8 @@ def test_consumer(client: str, gaps: Gaps, tmp_path: Path) -> None:
         logs = {topic: log for topic, log in logs.items() if not topic.endswith("transactions")}
     passes_gaps = client not in ONLY_BY_RECORDS
     logs = {topic: log for topic, log in logs.items() if passes_gaps or not topic.endswith("long")}
-    site, own = Site(tmp_path, broker.bootstrap), f"continued-{client}"
-    site.create(own)
+    site, own = ErasureCluster(tmp_path, broker.bootstrap), f"continued-{client}"
+    site.create_topic(own)
     write(site, own, "a b x x x")
     site.erase(own)
     for index in range(5):
@@ -53,8 +52,8 @@ def test_consumer(client: str, gaps: Gaps, tmp_path: Path) -> None:
 
 def test_librdkafka_passes_many_gaps_without_an_error(gaps: Gaps, tmp_path: Path) -> None:
     """It doubles its fetch size after each response without a record or a marker, and reports an error at 1 GiB."""
-    site = Site(tmp_path, gaps[0].bootstrap)
-    site.create("many-gaps")
+    site = ErasureCluster(tmp_path, gaps[0].bootstrap)
+    site.create_topic("many-gaps")
     write(site, "many-gaps", "a x x")
     site.erase("many-gaps")
     consumer = Consumer({"bootstrap.servers": gaps[0].bootstrap, "group.id": "g", "enable.partition.eof": True,
@@ -71,14 +70,14 @@ def test_librdkafka_passes_many_gaps_without_an_error(gaps: Gaps, tmp_path: Path
 @pytest.mark.parametrize("client", SHARE_CONSUMERS)
 def test_share_group(client: str, gaps: Gaps, tmp_path: Path) -> None:
     command, (broker, logs) = SHARE_CONSUMERS[client](), gaps
-    site, group, dead_letters = Site(tmp_path, broker.bootstrap), f"queue-{client}", f"dlq.{client}"
-    site.create(dead_letters, errors_deadletterqueue_group_enable="true")
+    site, group, dead_letters = ErasureCluster(tmp_path, broker.bootstrap), f"queue-{client}", f"dlq.{client}"
+    site.create_topic(dead_letters, errors_deadletterqueue_group_enable="true")
     for name, value in (("share.auto.offset.reset", "earliest"), ("share.isolation.level", "read_committed"),
                         ("errors.deadletterqueue.topic.name", dead_letters)):
-        site.configure(group, name, value, ResourceType.GROUP)
+        site.alter_configs(group, {name: value}, "group")
     # A record that is acquired and never acknowledged becomes a dead-letter record after two short locks.
-    site.configure(group, "share.record.lock.duration.ms", "15000", ResourceType.GROUP)
-    site.configure(group, "share.delivery.count.limit", "2", ResourceType.GROUP)
+    site.alter_configs(group, {"share.record.lock.duration.ms": "15000"}, "group")
+    site.alter_configs(group, {"share.delivery.count.limit": "2"}, "group")
     with following(command, broker.bootstrap, dict.fromkeys(logs, 0), tmp_path, group) as follower:
         check(broker, follower, {topic: log.records for topic, log in logs.items()})
         until("the group has no lag", lambda: lag(site, group) == 0)
@@ -101,8 +100,8 @@ def check(broker: Broker, follower: Follower, expected: dict[str, list[int]], pa
     assert not differences(), f"more offsets were delivered: {differences()}"
 
 
-def lag(site: Site, group: str) -> int:
-    return int(json.loads(site.run("groups", "describe", group, "--json"))["lag"]["offsets"])
+def lag(site: ErasureCluster, group: str) -> int:
+    return int(json.loads(site.run("groups", "describe", group, "--json").stdout)["lag"]["offsets"])
 
 
 def bytes_sent(broker: Broker, after_s: float = 0) -> float:

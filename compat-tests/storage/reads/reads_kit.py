@@ -10,11 +10,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from confluent_kafka import Producer
-
 from bench import wire
 from harness import nginx, tiered
 from harness.broker import free_ports
+from harness.fixture import produce_all
 from harness.operated import OperatedCluster
 from harness.raw_client import LIMIT_S, RawClient, request
 from harness.seed import SEEDED
@@ -27,7 +26,7 @@ FROM_FILES = {"ottla.tail.cache.bytes": "0", "ottla.scrub.bytes.per.second": "0"
 CLOSED = (ConnectionError, ssl.SSLError)
 
 
-class Site(OperatedCluster):
+class ReadsCluster(OperatedCluster):
     """A node with a root key and a second listener for TLS. Its data is deleted if the block succeeds."""
 
     def __init__(self, work: Path, settings: dict[str, str]) -> None:
@@ -41,7 +40,7 @@ class Site(OperatedCluster):
         (self.tls_port,) = free_ports(1)
         self.entry.client_listeners = f"PLAINTEXT://{self.entry.bootstrap},SSL://{self.entry.host}:{self.tls_port}"
 
-    def __enter__(self) -> "Site":
+    def __enter__(self) -> "ReadsCluster":
         self.start()
         return self
 
@@ -64,16 +63,11 @@ class Site(OperatedCluster):
 
     def fill(self, topic: str, count: int, length: int, partitions: int = 1) -> list[bytes]:
         """Writes `count` batches of one record to each partition, with the keys k0, k1, … Returns the values."""
-        producer = Producer({"bootstrap.servers": self.bootstrap, "batch.num.messages": 1, "linger.ms": 0,
-                             "message.max.bytes": 16 * MIB, "max.in.flight": 1, "log_level": 0})
+        producer = self.producer(batch_num_messages=1, linger_ms=0, message_max_bytes=16 * MIB, max_in_flight=1)
         producer.list_topics(topic, LIMIT_S)
         values = [SEEDED.randbytes(length) for _ in range(count)]
-        errors: list[object] = []
-        for number, value in enumerate(values):
-            for partition in range(partitions):
-                producer.produce(topic, value, b"k%d" % number, partition,
-                                 on_delivery=lambda error, _: errors.append(error))
-        assert producer.flush(LIMIT_S) == 0 and not any(errors), errors
+        produce_all(producer, topic, [{"key": b"k%d" % number, "value": value, "partition": partition}
+                                      for number, value in enumerate(values) for partition in range(partitions)])
         return values
 
     def holders(self, folder: str, value: bytes) -> list[Path]:

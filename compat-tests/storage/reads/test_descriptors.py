@@ -5,7 +5,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from reads_kit import FROM_FILES, Site, batch_of, fetch, fetch_request, produce, response_size
+from reads_kit import FROM_FILES, ReadsCluster, batch_of, fetch, fetch_request, produce, response_size
 
 from harness.raw_client import RawClient
 
@@ -15,7 +15,7 @@ LIMIT, STALLED = 512, 300
 
 @pytest.mark.parametrize("tls", [False, True], ids=["plaintext", "tls"])
 def test_a_large_response_arrives_beside_many_stalled_ones(work: Path, tls: bool) -> None:
-    site = Site(work, FROM_FILES)
+    site = ReadsCluster(work, FROM_FILES)
     site.entry.prefix = ["prlimit", f"--nofile={LIMIT}"]
     with site, ExitStack() as links:
         site.create("events")

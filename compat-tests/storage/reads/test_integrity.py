@@ -1,13 +1,13 @@
 """A block that was verified, and is then damaged on the device, is not served."""
 
-import subprocess
 import time
 from contextlib import suppress
 from pathlib import Path
 
 import pytest
-from reads_kit import CLOSED, FROM_FILES, Site, fetch
+from reads_kit import CLOSED, FROM_FILES, ReadsCluster, fetch
 
+from harness import cli
 from harness.raw_client import RawClient
 from harness.sick_disk import flip_bit
 from harness.waiting import until
@@ -22,7 +22,7 @@ VERIFICATION_MS = {"evicted": 60_000, "always": 0, "expired": 500}
 @pytest.mark.parametrize("place", PLACES)
 @pytest.mark.parametrize("state", VERIFICATION_MS)
 def test_damage_is_not_served(work: Path, state: str, place: str) -> None:
-    with Site(work, {**FROM_FILES, "ottla.read.verification.ms": str(VERIFICATION_MS[state])}) as site:
+    with ReadsCluster(work, {**FROM_FILES, "ottla.read.verification.ms": str(VERIFICATION_MS[state])}) as site:
         site.create("events")
         values = site.fill("events", COUNT, RECORD_BYTES)
         site.seal(values[-1])
@@ -46,22 +46,19 @@ def test_damage_is_not_served(work: Path, state: str, place: str) -> None:
 
 @pytest.mark.parametrize("command", ["verify", "copy"])
 def test_backup_commands_do_not_load_damage_into_trusted_pages(work: Path, command: str) -> None:
-    def run(*arguments: str | Path) -> subprocess.CompletedProcess[str]:
-        return subprocess.run([site.entry.target.program, *arguments], capture_output=True, text=True, check=False)
-
-    with Site(work, FROM_FILES) as site:
+    with ReadsCluster(work, FROM_FILES) as site:
         site.create("events")
         values = site.fill("events", COUNT, RECORD_BYTES)
         site.seal(values[-1])
-        assert run("backup", "--data-dir", site.entry.data, work / "linked").returncode == 0
+        cli.run("backup", "--data-dir", site.entry.data, work / "linked")
         records = fetch(RawClient(site.connect()), "events")["records"]
         (path,) = site.holders("sealed", values[DAMAGED])
         flip_bit(path, path.read_bytes().index(values[DAMAGED]))
         if command == "verify":
-            done = run("verify", "--without-keys", work / "linked")
+            done = cli.run("verify", "--without-keys", work / "linked", code=None)
             assert done.returncode == 1 and f"{COUNT - 1} records" in done.stdout, done
         else:
-            assert run("backup", "--copy", "--data-dir", site.entry.data, work / "copy").returncode == 0
+            cli.run("backup", "--copy", "--data-dir", site.entry.data, work / "copy")
         with suppress(*CLOSED):
             is_right = records.startswith(fetch(RawClient(site.connect()), "events")["records"] or b"")
             assert is_right, "damaged bytes were served"

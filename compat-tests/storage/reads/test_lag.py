@@ -5,7 +5,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from reads_kit import SMALL_MEMORY, Site, batch_of, fetch, produce
+from reads_kit import SMALL_MEMORY, ReadsCluster, batch_of, fetch, produce
 
 from chaos.shims import Shims
 from harness.raw_client import RawClient
@@ -18,7 +18,7 @@ RETENTION_MS = 12_000
 
 
 def test_a_lagging_consumer_catches_up_with_uneven_syncs(work: Path, report: Report) -> None:
-    site = Site(work, {**SMALL_MEMORY, "log.retention.check.interval.ms": "500"})
+    site = ReadsCluster(work, {**SMALL_MEMORY, "log.retention.check.interval.ms": "500"})
     shims, batch, done = Shims(site, work), batch_of(RECORD_BYTES), threading.Event()
 
     def write() -> None:

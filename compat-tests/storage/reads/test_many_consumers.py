@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from reads_kit import FROM_FILES, MIB, SMALL_MEMORY, Site, batch_of, discard_response, fetch_request, produce
+from reads_kit import FROM_FILES, MIB, SMALL_MEMORY, ReadsCluster, batch_of, discard_response, fetch_request, produce
 
 from harness.gauges import peak_memory_bytes
 from harness.operated import ENCRYPTED
@@ -18,7 +18,7 @@ PRODUCERS, CONSUMERS = 32, 300
 HUGE_PAGES = Path("/sys/kernel/mm/transparent_hugepage/enabled")
 
 
-def fetch_at_once(site: Site, requests: list[list[bytes]]) -> list[int]:
+def fetch_at_once(site: ReadsCluster, requests: list[list[bytes]]) -> list[int]:
     """Sends each list on a connection of its own. Returns the sizes of all responses."""
     barrier = threading.Barrier(len(requests), timeout=LIMIT_S)
 
@@ -35,7 +35,7 @@ def fetch_at_once(site: Site, requests: list[list[bytes]]) -> list[int]:
         return [size for sizes in pool.map(consume, requests) for size in sizes]
 
 
-def emulate_large_host(site: Site) -> None:
+def emulate_large_host(site: ReadsCluster) -> None:
     if not shutil.which("cc"):
         raise Unavailable("cc is not installed")
     if not HUGE_PAGES.exists() or "[never]" in HUGE_PAGES.read_text():
@@ -49,7 +49,7 @@ def emulate_large_host(site: Site) -> None:
 
 @pytest.mark.parametrize("limit_mib", [256, 512])
 def test_memory_with_64_cpus(work: Path, report: Report, limit_mib: int) -> None:
-    site = Site(work, {"ottla.memory.bytes": str(limit_mib * MIB)})
+    site = ReadsCluster(work, {"ottla.memory.bytes": str(limit_mib * MIB)})
     emulate_large_host(site)
     batches, rounds = [batch_of(size) for size in (16_000, 100_000, 500_000)], 24
 
@@ -75,7 +75,7 @@ def test_memory_with_64_cpus(work: Path, report: Report, limit_mib: int) -> None
 @pytest.mark.parametrize("topic", ["plain", "encrypted"])
 def test_responses_are_not_shrunk(work: Path, topic: str) -> None:
     partitions, count, length = 20, 12, 16_000
-    with Site(work, {**SMALL_MEMORY, **FROM_FILES}) as site:
+    with ReadsCluster(work, {**SMALL_MEMORY, **FROM_FILES}) as site:
         site.create(topic, ENCRYPTED if topic == "encrypted" else {}, partitions=partitions)
         site.fill(topic, count, length, partitions)
         everything = fetch_request(topic, partitions=range(partitions))

@@ -12,8 +12,8 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from reads_kit import (MIB, SMALL_MEMORY, Site, batch_of, fetch, fetch_fields, fetch_request, produce, produce_fields,
-                       receive, response_size)
+from reads_kit import (MIB, SMALL_MEMORY, ReadsCluster, batch_of, fetch, fetch_fields, fetch_request, produce,
+                       produce_fields, receive, response_size)
 
 from harness.operated import ENCRYPTED
 from harness.raw_client import RawClient, request
@@ -38,7 +38,7 @@ class Kind:
 
     count: int
     record_bytes: int
-    request: Callable[[Site, int], bytes] = lambda *_: fetch_request("slow")
+    request: Callable[[ReadsCluster, int], bytes] = lambda *_: fetch_request("slow")
     read_rate: int | None = None
     send_rate: int | None = None
     pipelines: bool = False
@@ -47,27 +47,27 @@ class Kind:
     settings: dict[str, str] = field(default_factory=lambda: SMALL_MEMORY)
 
 
-def large_produce(_: Site, record_bytes: int) -> bytes:
+def large_produce(_: ReadsCluster, record_bytes: int) -> bytes:
     """The broker must receive all of it before it can tell that the batch is invalid."""
     return request("Produce", 3, **produce_fields("slow", bytes(record_bytes)))
 
 
-def fetch_and_produce(_: Site, record_bytes: int) -> bytes:
+def fetch_and_produce(_: ReadsCluster, record_bytes: int) -> bytes:
     """The Produce response is queued behind one that does not fit the socket."""
     return fetch_request("slow") + request("Produce", 3, **produce_fields("slow", batch_of(record_bytes)))
 
 
-def large_metadata(_: Site, __: int) -> bytes:
+def large_metadata(_: ReadsCluster, __: int) -> bytes:
     return request("Metadata", 4, topics=[{"name": name} for name in PADDING], allow_auto_topic_creation=False)
 
 
-def large_waiting_fetch(_: Site, __: int) -> bytes:
+def large_waiting_fetch(_: ReadsCluster, __: int) -> bytes:
     forgotten = [{"topic": name, "partitions": [0]} for name in PADDING]
     fields = {**fetch_fields("slow", RECORDS), "max_wait_ms": 600_000, "forgotten_topics_data": forgotten}
     return request("Fetch", 7, **fields)
 
 
-def share_fetch(site: Site, _: int) -> bytes:
+def share_fetch(site: ReadsCluster, _: int) -> bytes:
     """Joins a new share group, and waits for the assignment. Returns a request that opens a share session."""
     group, epoch, client = uuid.uuid4().hex, 0, RawClient(site.connect())
     member = {"group_id": group, "member_id": group[:22]}
@@ -112,7 +112,7 @@ KINDS = {
 class Crowd:
     """The slow clients of one attempt."""
 
-    def __init__(self, site: Site, kind: Kind) -> None:
+    def __init__(self, site: ReadsCluster, kind: Kind) -> None:
         self.site, self.kind, self.done = site, kind, threading.Event()
         self.links: dict[int, socket.socket] = {}
         self.largest_response = self.disconnects = 0
@@ -201,7 +201,7 @@ def p99_ms(client: RawClient, batches: list[bytes], seconds: float) -> int:
 @pytest.mark.parametrize("name", KINDS)
 def test_p99_beside(work: Path, report: Report, name: str) -> None:
     kind, batches = KINDS[name], [batch_of(30_000), batch_of(500_000)]
-    with Site(work, kind.settings) as site:
+    with ReadsCluster(work, kind.settings) as site:
         site.create("slow", kind.topic)
         site.create("victim")
         site.fill("slow", RECORDS, kind.record_bytes)

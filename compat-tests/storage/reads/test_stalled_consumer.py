@@ -4,8 +4,8 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from reads_kit import (FROM_FILES, MIB, Site, batch_of, discard_response, fetch, fetch_request, produce, receive,
-                       response_size)
+from reads_kit import (FROM_FILES, MIB, ReadsCluster, batch_of, discard_response, fetch, fetch_request, produce,
+                       receive, response_size)
 
 from harness import admin_requests
 from harness.raw_client import RawClient
@@ -18,17 +18,17 @@ RECLAIMS = {"log.retention.check.interval.ms": "200", "log.cleaner.backoff.ms": 
             "ottla.reclaim.delay.max.ms": "1000"}
 
 
-def delete_records(site: Site) -> None:
+def delete_records(site: ReadsCluster) -> None:
     topics = [{"name": "events", "partitions": [{"partition_index": 0, "offset": COUNT}]}]
     response = RawClient(site.connect()).call("DeleteRecords", 1, topics=topics, timeout_ms=60_000)
     assert response["topics"][0]["partitions"][0]["error_code"] == 0
 
 
-def delete_topic(site: Site) -> None:
+def delete_topic(site: ReadsCluster) -> None:
     site.ottla("topics delete events --yes")
 
 
-def compaction(site: Site) -> None:
+def compaction(site: ReadsCluster) -> None:
     admin_requests.alter_topic(site.bootstrap, "events", {"cleanup.policy": "compact", "max.compaction.lag.ms": "100"})
     site.fill("events", COUNT - 5, 10)
     client = RawClient(site.connect())
@@ -36,12 +36,12 @@ def compaction(site: Site) -> None:
     until("the compaction", lambda: site.fill("events", 1, 10) and len(fetch(client, "events")["records"]) < MIB * 0.9)
 
 
-def erasure(site: Site) -> None:
+def erasure(site: ReadsCluster) -> None:
     site.ottla(f"erase --topic events --key k{ERASED} --yes")
     assert site.deleted_open_files() == []
 
 
-def reuse(site: Site, files: int = 3) -> None:
+def reuse(site: ReadsCluster, files: int = 3) -> None:
     """Writes until there are `files` new value files. Under this load, sealed ones are kept and overwritten."""
     client, batch, seen = RawClient(site.connect()), batch_of(30_000), set[Path]()
 
@@ -59,10 +59,10 @@ def reuse(site: Site, files: int = 3) -> None:
 @pytest.mark.parametrize("io", ["direct", "buffered"])
 @pytest.mark.parametrize("link_kind", ["plain", "tls", "queued"])
 @pytest.mark.parametrize("change", [delete_records, delete_topic, compaction, erasure, reuse])
-def test_stalled_during(work: Path, change: Callable[[Site], None], link_kind: str, io: str) -> None:
+def test_stalled_during(work: Path, change: Callable[[ReadsCluster], None], link_kind: str, io: str) -> None:
     settings = {**FROM_FILES, **({} if change is reuse else RECLAIMS), "ottla.direct.io": str(io == "direct").lower()}
     folder, size = "values" if change is reuse else "sealed", MIB // 2 if link_kind == "queued" else 8 * MIB
-    with Site(work, settings) as site:
+    with ReadsCluster(work, settings) as site:
         site.create("events")
         site.create("other", partitions=OTHER_PARTITIONS)
         if change is reuse:

@@ -3,18 +3,17 @@
 import json
 import os
 import shutil
-import subprocess
 import time
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from confluent_kafka import Producer
-
 from harness.broker import Broker, free_ports
+from harness.cli import combined_output, node_flags, ottla, run
+from harness.fixture import ClusterFixture
 from harness.raw_client import RawClient
 from harness.sasl import SaslBroker
-from harness.waiting import LIMIT_S, until
+from harness.waiting import until
 from harness.web import Web
 
 DAY_MS = 86_400_000
@@ -32,36 +31,17 @@ EAGER = {"ottla.console.listener": "", "mirror.metadata.refresh.interval.ms": "2
          "ottla.tier.delete.delay.ms": "500"}
 
 
-def run(*words: object, given: str = "", program: str | None = None) -> tuple[int, str, str]:
-    done = subprocess.run([program or os.environ["OTTLA_BIN"], *map(str, words)], input=given, capture_output=True,
-                          text=True, timeout=LIMIT_S, check=False)
-    return done.returncode, done.stdout, done.stderr
-
-
-def ottla(*words: object, given: str = "", code: int = 0, program: str | None = None) -> str:
-    """Runs a command, which must exit with `code`. Returns all that it printed."""
-    found, output, errors = run(*words, given=given, program=program)
-    assert found == code, f"{words[:3]}: exit code {found}: {output}{errors}"
-    return output + errors
-
-
 def online(node: Broker, *words: object, given: str = "", code: int = 0) -> str:
-    return ottla(*words, "--bootstrap-server", node.bootstrap, given=given, code=code)
+    return combined_output(*words, "--bootstrap-server", node.bootstrap, given=given, code=code)
 
 
 def shown(node: Broker, *words: object) -> str:
     """The output of a command, which may fail."""
-    return run(*words, "--bootstrap-server", node.bootstrap)[1]
-
-
-def flags(node: Broker) -> list[str]:
-    """The node's settings on a command line."""
-    command = node.target.command(node)
-    return list(command[command.index(node.target.program) + 1:])
+    return ottla(*words, "--bootstrap-server", node.bootstrap, code=None)
 
 
 def offline(node: Broker, *words: object, code: int = 0) -> str:
-    return ottla(*words, *flags(node), code=code, program=node.target.program)
+    return combined_output(*words, *node_flags(node), code=code, program=node.target.program)
 
 
 def create(node: Broker, topic: str, settings: Mapping[str, str] | None = None, *options: str) -> None:
@@ -71,13 +51,9 @@ def create(node: Broker, topic: str, settings: Mapping[str, str] | None = None, 
 
 def write(node: Broker, topic: str, count: int = 3, age_ms: int = 0) -> None:
     """Record N has the key `key-N`, and a batch of its own."""
-    failures: list[object] = []
-    producer = Producer({"bootstrap.servers": node.bootstrap, "batch.num.messages": 1, "log_level": 0,
-                         "enable.idempotence": True})
-    for number in range(count):
-        producer.produce(topic, f"value-{number}", f"key-{number}", 0, timestamp=int(time.time() * 1000) - age_ms,
-                         on_delivery=lambda error, _: failures.append(error) if error else None)
-    assert not producer.flush(LIMIT_S) and not failures, failures[:1]
+    records = ({"key": f"key-{number}", "value": f"value-{number}", "partition": 0,
+                "timestamp": int(time.time() * 1000) - age_ms} for number in range(count))
+    ClusterFixture(node.bootstrap).produce(topic, records, batch_num_messages=1, enable_idempotence=True)
 
 
 def values(node: Broker, topic: str) -> list[str]:
@@ -98,7 +74,7 @@ def call(node: Broker, api: str, version: int, /, **fields: Any) -> Any:
 
 def restorable_ends(node: Broker) -> dict[str, int]:
     """Where partition 0 of each topic would end after `restore-cluster`."""
-    statement = json.loads(run("restore-cluster", "--dry-run", "--json", *flags(node))[1] or "{}")
+    statement = json.loads(ottla("restore-cluster", "--dry-run", "--json", *node_flags(node), code=None) or "{}")
     return {topic["name"]: topic["partitions"][0]["end"] for topic in statement.get("topics", [])}
 
 
@@ -158,7 +134,8 @@ class SingleNode(SaslBroker):
         file = self.work / f"{user}.properties"
         file.write_text("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-256\n"
                         f"sasl.username={user}\nsasl.password={password}\n")
-        return run(*words, "--bootstrap-server", self.address("SASL"), "--command-config", file)
+        done = run(*words, "--bootstrap-server", self.address("SASL"), "--command-config", file, code=None)
+        return done.returncode, done.stdout, done.stderr
 
     def back_up(self) -> Path:
         self.backups += 1
@@ -175,7 +152,7 @@ class SingleNode(SaslBroker):
     def restore(self, backup: Path) -> str:
         """Replaces the data with a backup, and starts the node. Returns what `ottla restore` printed."""
         self.lose_disk()
-        said = ottla("restore", backup, self.data)
+        said = combined_output("restore", backup, self.data)
         if backup.with_suffix(".ring").exists():
             shutil.copy(backup.with_suffix(".ring"), self.data / "key-ring")
         self.start()

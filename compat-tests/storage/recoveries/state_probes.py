@@ -6,8 +6,9 @@ import re
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from recovery_nodes import DAY_MS, TIERED, SingleNode, call, create, online, ottla, setting, shown, values, write
+from recovery_nodes import DAY_MS, TIERED, SingleNode, call, create, online, setting, shown, values, write
 
+from harness.cli import combined_output
 from harness.raw_client import RawClient
 from harness.waiting import until
 
@@ -142,7 +143,7 @@ def note_cluster(node: SingleNode) -> None:
 
 
 def cluster_of(node: SingleNode) -> str:
-    features = ottla("kafka-features", "--bootstrap-server", node.bootstrap, "describe")
+    features = combined_output("kafka-features", "--bootstrap-server", node.bootstrap, "describe")
     levels = re.findall(r"metadata.version.*FinalizedVersionLevel: (\S+)", features)
     assert levels
     return f"{online(node, 'cluster-id')} {levels}"

@@ -12,10 +12,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
-from recovery_nodes import SingleNode, await_restore_point, flags, offline, online, ottla
+from recovery_nodes import SingleNode, await_restore_point, offline, online
 from state_probes import COUNTERS, EXCEPTIONS, PROBES
 
 from harness import toolchain
+from harness.cli import combined_output, node_flags, ottla
 from harness.sasl import startup_error
 
 MANUAL = Path(__file__).resolve().parents[3] / "docs" / "operate" / "backup.md"
@@ -166,9 +167,9 @@ def export(scenario: Scenario) -> SingleNode:
     kafka.env["KAFKA_CLUSTER_ID"] = online(node, "cluster-id").split()[-1]
     assert node.stop() == 0
     root_key = "ottla.encryption.root.key"
-    scenario.said = ottla("export", node.data, "--data-dir", kafka.data / "log", "--override", "node.id=1",
-                          "--override", f"{root_key}={node.settings[root_key]}",
-                          "--override", f"controller.quorum.voters=1@127.0.0.1:{kafka.second_port}")
+    scenario.said = combined_output("export", node.data, "--data-dir", kafka.data / "log", "--override", "node.id=1",
+                                    "--override", f"{root_key}={node.settings[root_key]}",
+                                    "--override", f"controller.quorum.voters=1@127.0.0.1:{kafka.second_port}")
     kafka.start()
     return kafka
 
@@ -179,7 +180,7 @@ def import_(scenario: Scenario) -> SingleNode:
     scenario.used["producer IDs"] = COUNTERS["producer IDs"](kafka)
     kafka.stop()
     node = scenario.node("imported", tier=False)
-    scenario.said = ottla("import", kafka.data / "log", *flags(node))
+    scenario.said = combined_output("import", kafka.data / "log", *node_flags(node))
     node.start()
     return node
 

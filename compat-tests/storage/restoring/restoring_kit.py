@@ -1,18 +1,16 @@
 """What the cases of this suite share: the program, the settings of a tier, and librdkafka's clients."""
 
-import os
-import subprocess
 from pathlib import Path
 from typing import Any
 
-from confluent_kafka import (Consumer, ConsumerGroupTopicPartitions, KafkaError, Producer, TopicCollection,
-                             TopicPartition)
-from confluent_kafka.admin import (AclBindingFilter, AclOperation, AclPermissionType, AdminClient,
-                                   ConfigResource, NewTopic, ResourcePatternType, ResourceType)
+from confluent_kafka import ConsumerGroupTopicPartitions, Producer, TopicCollection, TopicPartition
+from confluent_kafka.admin import (AclBindingFilter, AclOperation, AclPermissionType, ConfigResource,
+                                   ResourcePatternType, ResourceType)
 
 from harness import load
-from harness.reading import to_the_end
-from harness.waiting import LIMIT_S, until
+from harness.cli import node_flags, ottla
+from harness.fixture import ClusterFixture, produce_all, read_to_end
+from harness.waiting import LIMIT_S
 
 SETTINGS = {"remote.log.manager.task.interval.ms": "100", "ottla.tier.restore.point.interval.ms": "200",
             "broker.session.timeout.ms": "30000", "replica.lag.time.max.ms": "30000",
@@ -26,30 +24,9 @@ PLANTED = b"planted-value"
 Record = tuple[int, int, Any, Any]
 
 
-def ottla(*arguments: object, code: int | None = 0, says: str = "") -> str:
-    """Runs the program, which must end with `code` and say `says`. Returns its standard output."""
-    done = subprocess.run([os.environ["OTTLA_BIN"], *map(str, arguments)], stdin=subprocess.DEVNULL,
-                          capture_output=True, text=True, timeout=LIMIT_S, check=False)
-    said = done.stdout + done.stderr
-    assert code in (None, done.returncode) and says in said, f"{arguments[0]}: code {done.returncode}: {said}"
-    return done.stdout
-
-
-def is_accepted(*arguments: object) -> bool:
-    """True if the program ends with 0."""
-    command = [os.environ["OTTLA_BIN"], *map(str, arguments)]
-    return subprocess.run(command, capture_output=True, timeout=LIMIT_S, check=False).returncode == 0
-
-
-def settings_of(node: Any) -> list[str]:
-    """The flags with which a node starts."""
-    command: list[str] = node.target.command(node)
-    return command[command.index(node.target.program) + 1:]
-
-
 def restore(node: Any, *flags: object, code: int | None = 0, says: str = "") -> str:
     """`ottla restore-cluster` with the settings of a node."""
-    return ottla("restore-cluster", *flags, *settings_of(node), code=code, says=says)
+    return ottla("restore-cluster", *flags, *node_flags(node), code=code, says=says)
 
 
 def files_with(value: bytes, *folders: Path) -> list[Path]:
@@ -69,74 +46,55 @@ def folder_tier(work: Path) -> dict[str, str]:
     return {"ottla.tier.url": f"file://{work}/bucket"}
 
 
-class Clients:
-    """What a test asks of a cluster."""
+class Clients(ClusterFixture):
+    """Adds what a restore must bring back: records, offsets and metadata."""
 
-    def __init__(self, bootstrap: str) -> None:
-        self.bootstrap = bootstrap
-        self.settings: dict[str, Any] = {"bootstrap.servers": bootstrap, "log_level": 0}
-        self.admin = AdminClient(self.settings)
-
-    def create(self, name: str, partitions: int, replicas: int, settings: dict[str, str]) -> None:
-        self.admin.create_topics([NewTopic(name, partitions, replicas, config=settings)])[name].result(LIMIT_S)
-        until(f"{name} is known", lambda: name in self.admin.list_topics(timeout=LIMIT_S).topics)
-
-    def partitions(self, name: str) -> list[Any]:
-        found = self.admin.list_topics(timeout=LIMIT_S).topics[name].partitions
-        return [found[index] for index in sorted(found)]
+    producer_settings = {"enable.idempotence": True}
 
     def ends(self, name: str) -> list[int]:
         return [end for _, end in load.watermarks(self.bootstrap, name, len(self.partitions(name)))]
 
-    def producer(self, transactional_id: str = "") -> Producer:
-        if not transactional_id:
-            return Producer({**self.settings, "enable.idempotence": True})
-        producer = Producer({**self.settings, "transactional.id": transactional_id, "transaction.timeout.ms": 600_000})
+    def begin_transaction(self, transactional_id: str) -> Producer:
+        producer = self.producer(transactional_id=transactional_id, transaction_timeout_ms=600_000)
         producer.init_transactions(LIMIT_S)
         producer.begin_transaction()
         return producer
 
     def commit(self, group: str, offsets: dict[tuple[str, int], int]) -> None:
         places = [TopicPartition(name, index, offset) for (name, index), offset in offsets.items()]
-        consumer = Consumer({**self.settings, "group.id": group})
+        consumer = self.consumer(group)
         assert not any(place.error for place in consumer.commit(offsets=places, asynchronous=False))
         consumer.close()
 
     def committed(self, group: str) -> dict[tuple[str, int], int]:
-        asked = self.admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)], require_stable=True)
+        asked = self.admin().list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)], require_stable=True)
         places = asked[group].result(LIMIT_S).topic_partitions
         assert not any(place.error for place in places), places
         return {(place.topic, place.partition): place.offset for place in places}
 
     def read(self, name: str, group: str = "") -> list[Record]:
         """All committed records: from the start, or as a member of a group."""
-        consumer = Consumer({**self.settings, "group.id": group or "reader", "enable.auto.commit": False,
-                             "check.crcs": True, "enable.partition.eof": True, "fetch.wait.max.ms": 20,
-                             "auto.offset.reset": "error"})
+        consumer = self.consumer(group or "reader", enable_partition_eof=True, auto_offset_reset="error")
         count = len(self.partitions(name))
         if group:
             consumer.subscribe([name])
         else:
             consumer.assign([TopicPartition(name, index, -2) for index in range(count)])
         return [(it.partition(), it.offset(), it.key(), it.value())
-                for it in to_the_end(consumer, name, count)]
+                for it in read_to_end(consumer, name, count)]
 
     def metadata(self) -> tuple[Any, ...]:
         """Topic ids and settings, ACLs and users."""
         names = ["events", "single", "table", "local"]
-        ids = [str(it.result(LIMIT_S).topic_id) for it in self.admin.describe_topics(TopicCollection(names)).values()]
-        asked = self.admin.describe_configs([ConfigResource(ResourceType.TOPIC, name) for name in names]).values()
+        ids = [str(it.result(LIMIT_S).topic_id) for it in self.admin().describe_topics(TopicCollection(names)).values()]
+        asked = self.admin().describe_configs([ConfigResource(ResourceType.TOPIC, name) for name in names]).values()
         own = [{key: it.value for key, it in topic.result(LIMIT_S).items() if it.source == 1} for topic in asked]
         every = AclBindingFilter(ResourceType.ANY, None, ResourcePatternType.ANY, None, None, AclOperation.ANY,
                                  AclPermissionType.ANY)
-        users: Any = self.admin.describe_user_scram_credentials()
-        return ids, own, self.admin.describe_acls(every).result(LIMIT_S), list(users.result(LIMIT_S))
+        users: Any = self.admin().describe_user_scram_credentials()
+        return ids, own, self.admin().describe_acls(every).result(LIMIT_S), list(users.result(LIMIT_S))
 
 
 def send(producer: Producer, name: str, partition: int, keys: list[str]) -> None:
     """One record for each key. Waits for their acknowledgement."""
-    failed: list[KafkaError | None] = []
-    for key in keys:
-        producer.produce(name, PLANTED + key.encode(), key.encode(), partition,
-                         on_delivery=lambda error, _: failed.append(error))
-    assert not producer.flush(LIMIT_S) and not any(failed), failed
+    produce_all(producer, name, [{"key": key, "value": PLANTED + key.encode(), "partition": partition} for key in keys])

@@ -10,38 +10,39 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka import Producer, TopicPartition
 from confluent_kafka.admin import (AclBinding, AclOperation, AclPermissionType, ResourcePatternType, ResourceType,
                                    ScramCredentialInfo, ScramMechanism, UserScramCredentialUpsertion)
 
 from harness import buckets
 from harness.broker import Broker, Target
+from harness.cli import node_flags, ottla, run
 from harness.cluster import Cluster
 from harness.waiting import LIMIT_S, until
-from restoring_kit import (COMPACTED, PLANTED, SETTINGS, TIERED, Clients, encrypted, files_with, folder_tier,
-                           is_accepted, ottla, restore, send, settings_of)
+from restoring_kit import (COMPACTED, PLANTED, SETTINGS, TIERED, Clients, encrypted, files_with, folder_tier, restore,
+                           send)
 
 
 def fill(clients: Clients) -> list[Producer]:
     """Users, groups, and records of every kind. Returns the producer whose transaction is still open."""
     for name, partitions, replicas, settings in [("events", 2, 3, TIERED), ("single", 3, 1, TIERED),
                                                  ("table", 2, 3, COMPACTED), ("local", 1, 3, {"retention.ms": "-1"})]:
-        clients.create(name, partitions, replicas, settings)
+        clients.create_topic(name, partitions, replicas, settings)
         producer = clients.producer()
         for index in range(partitions):
             send(producer, name, index, [f"key {n}" for n in range(20)])
     user = UserScramCredentialUpsertion("alice", ScramCredentialInfo(ScramMechanism.SCRAM_SHA_256, 4096), b"secret")
-    clients.admin.alter_user_scram_credentials([user])["alice"].result(LIMIT_S)
+    clients.admin().alter_user_scram_credentials([user])["alice"].result(LIMIT_S)
     acl = AclBinding(ResourceType.TOPIC, "events", ResourcePatternType.LITERAL, "User:alice", "*", AclOperation.READ,
                      AclPermissionType.ALLOW)
-    clients.admin.create_acls([acl])[acl].result(LIMIT_S)
+    clients.admin().create_acls([acl])[acl].result(LIMIT_S)
     clients.commit("readers", {("events", 0): 7, ("events", 1): 20, ("local", 0): 15})
     # The open transaction begins before the markers of the other two, so their records reach the tier without them.
-    committing, aborting, unfinished = producers = [clients.producer(name) for name in ("commits", "aborts", "open")]
+    committing, aborting, unfinished = producers = list(map(clients.begin_transaction, ("commits", "aborts", "open")))
     for producer, key in zip(producers, ["committed", "aborted", "open"], strict=True):
         send(producer, "events", 0, [key])
         send(producer, "table", 0, [key])
-    member = Consumer({**clients.settings, "group.id": "copiers"})
+    member = clients.consumer("copiers")
     committing.send_offsets_to_transaction([TopicPartition("events", 0, 24), TopicPartition("events", 1, 3)],
                                            member.consumer_group_metadata(), LIMIT_S)
     member.close()
@@ -53,8 +54,7 @@ def fill(clients: Clients) -> list[Producer]:
 def await_tier(node: Any, ends: dict[str, list[int]]) -> None:
     """Waits until a restore would bring the topics back with these ends."""
     def has_them() -> bool:
-        done = subprocess.run([os.environ["OTTLA_BIN"], "restore-cluster", "--dry-run", "--json", *settings_of(node)],
-                              capture_output=True, text=True, timeout=LIMIT_S, check=False)
+        done = run("restore-cluster", "--dry-run", "--json", *node_flags(node), code=None)
         topics = json.loads(done.stdout)["topics"] if done.returncode == 0 else []
         found = {topic["name"]: [it["end"] for it in topic["partitions"]] for topic in topics}
         return all(found.get(name) == wanted for name, wanted in ends.items())
@@ -97,7 +97,7 @@ def check_restored(cluster: Cluster, before: tuple[Any, ...]) -> None:
         return new == [b"new of aborts", b"new of open"]
 
     for name in ("aborts", "open"):
-        producer = clients.producer(name)
+        producer = clients.begin_transaction(name)
         for topic in ("events", "table", "local"):
             send(producer, topic, 0, [f"new of {name}"])
         producer.commit_transaction(LIMIT_S)
@@ -114,7 +114,7 @@ def check_stopped(cluster: Cluster) -> None:
     cluster.stop()
     for node in cluster.nodes:
         assert not node.panics, node.log_tail()
-        ottla("verify", *node.settings.get("log.dirs", str(node.data)).split(","), *settings_of(node))
+        ottla("verify", *node.settings.get("log.dirs", str(node.data)).split(","), *node_flags(node))
 
 
 def three_nodes(work: Path, tier: dict[str, str]) -> None:
@@ -166,7 +166,7 @@ def test_encrypted_on_other_nodes(work: Path) -> None:
         node.number += 10
         node.settings["node.id"] = str(node.number)
     (work / "other.key").write_text(ottla("encryption", "new-root-key"))
-    ottla("restore-cluster", "--yes", "--brokers", "11,12", *settings_of(cluster.nodes[0]), "--override",
+    ottla("restore-cluster", "--yes", "--brokers", "11,12", *node_flags(cluster.nodes[0]), "--override",
           f"ottla.encryption.root.key=file:{work}/other.key", code=1, says="requires the root key with fingerprint")
     restore(cluster.nodes[0], "--yes", code=1, says="--brokers")
     with ThreadPoolExecutor() as pool:
@@ -199,7 +199,7 @@ def test_separate_roles(work: Path) -> None:
         records = clients.read("events")
         change = ("configs", "set", "--topic", "events", "--bootstrap-server", clients.bootstrap)
         ottla(*change, "ottla.tier.fetch.back=true")
-        until("the tier is fetched back", lambda: is_accepted(*change, "remote.storage.enable=false"))
+        until("the tier is fetched back", lambda: not run(*change, "remote.storage.enable=false", code=None).returncode)
         assert clients.read("events") == records, "transactions without their markers stay as they ended"
         cluster.stop()
         cluster.start()
@@ -213,7 +213,7 @@ def test_compacted_while_copied(work: Path) -> None:
     broker = Broker(Target.from_env(), work, {**SETTINGS, **folder_tier(work), **slow})
     with broker:
         clients, cold = Clients(broker.bootstrap), [f"{number:01000}" for number in range(600)]
-        clients.create("table", 1, 1, {**COMPACTED, "min.cleanable.dirty.ratio": "0", "delete.retention.ms": "1"})
+        clients.create_topic("table", 1, 1, {**COMPACTED, "min.cleanable.dirty.ratio": "0", "delete.retention.ms": "1"})
         producer = clients.producer()
         for first in range(0, len(cold), 50):
             send(producer, "table", 0, cold[first:first + 50])
@@ -243,7 +243,7 @@ def test_unfinished_erasure(work: Path) -> None:
     broker = Broker(Target.from_env(), work, {**SETTINGS, **folder_tier(work)})
     with broker:
         clients = Clients(broker.bootstrap)
-        clients.create("table", 1, 1, COMPACTED)
+        clients.create_topic("table", 1, 1, COMPACTED)
         send(clients.producer(), "table", 0, ["alice", "bob"])
         await_tier(broker, {"table": [2]})
         (packs,) = (work / "bucket").glob("*/packs")
@@ -268,7 +268,7 @@ def test_packs_behind_the_restore_point(work: Path) -> None:
     broker = Broker(Target.from_env(), work, {**SETTINGS, **folder_tier(work)})
     with broker:
         clients = Clients(broker.bootstrap)
-        clients.create("table", 1, 1, COMPACTED)
+        clients.create_topic("table", 1, 1, COMPACTED)
         send(clients.producer(), "table", 0, ["alice"])
         await_tier(broker, {"table": [1]})
     shutil.copytree(work / "bucket", work / "earlier")
@@ -301,7 +301,7 @@ def test_interrupted(work: Path) -> None:
     restore(broker, "--yes", code=1, says="no restore point")
     with broker:
         clients = Clients(broker.bootstrap)
-        clients.create("table", 1, 1, COMPACTED)
+        clients.create_topic("table", 1, 1, COMPACTED)
         send(clients.producer(), "table", 0, [f"key {n}" for n in range(5000)])
         await_tier(broker, {"table": [5000]})
         before = clients.read("table")
@@ -313,10 +313,10 @@ def test_interrupted(work: Path) -> None:
     for path, stored in packs.items():
         path.write_bytes(stored.replace(b"key 77", b"key 78"))
     restore(broker, "--yes", code=1, says="table-0")
-    ottla(*settings_of(broker), code=1, says="restore-cluster")
+    ottla(*node_flags(broker), code=1, says="restore-cluster")
     for path, stored in packs.items():
         path.write_bytes(stored)
-    with subprocess.Popen([os.environ["OTTLA_BIN"], "restore-cluster", *settings_of(broker)],
+    with subprocess.Popen([os.environ["OTTLA_BIN"], "restore-cluster", *node_flags(broker)],
                           stdout=subprocess.DEVNULL) as killed:
         mark = broker.data / "unfinished-import"
         old = mark.read_text()
@@ -342,8 +342,8 @@ def test_several_clusters_and_attempts(work: Path) -> None:
         (work / name).mkdir()
         with Broker(Target.from_env(), work / name, settings) as broker:
             clients = Clients(broker.bootstrap)
-            clients.create(name, 1, 1, COMPACTED)
-            ids[name] = clients.admin.list_topics(timeout=LIMIT_S).cluster_id
+            clients.create_topic(name, 1, 1, COMPACTED)
+            ids[name] = clients.admin().list_topics(timeout=LIMIT_S).cluster_id
             until("a restore point", partial(has_topic, broker, ids[name], name))
         shutil.rmtree(broker.data)
     restore(broker, "--yes", code=1, says="Select one with --cluster-id")
@@ -356,7 +356,7 @@ def test_several_clusters_and_attempts(work: Path) -> None:
     restore(broker, *chosen, "--brokers", "1", code=1, says="To start a new restore, use --generation 3")
     restore(broker, *chosen, "--brokers", "1", "--generation", 3)
     with broker:
-        assert Clients(broker.bootstrap).admin.list_topics(timeout=LIMIT_S).cluster_id == ids["first"]
+        assert Clients(broker.bootstrap).admin().list_topics(timeout=LIMIT_S).cluster_id == ids["first"]
 
 
 def has_topic(node: Any, cluster_id: str, topic: str) -> bool:
@@ -372,7 +372,7 @@ def test_receipt(work: Path) -> None:
     with broker:
         clients, at = Clients(broker.bootstrap), ("--bootstrap-server", broker.bootstrap)
         for name in ("plain", "secret"):
-            clients.create(name, 1, 1, {**COMPACTED, "ottla.encrypt": str(name == "secret").lower()})
+            clients.create_topic(name, 1, 1, {**COMPACTED, "ottla.encrypt": str(name == "secret").lower()})
             send(clients.producer(), name, 0, ["alice", "bob", "carol", "dave"])
         await_tier(broker, {"plain": [4], "secret": [4]})
         ottla("backup", "--copy", "--data-dir", broker.data, work / "backup")
@@ -391,10 +391,10 @@ def test_receipt(work: Path) -> None:
         ottla("erase", "--topic", "plain", "--key", "eve", "--receipt", work / "none", *at, says="no record was")
         ottla("encryption", "rotate-root", *at, code=1, says="has not changed")
         ottla("restore-topic", work / "backup", "--topic", "plain", "--as", "again", "--no-groups", "--key-ring",
-              broker.data / "key-ring", *at, *settings_of(broker))
+              broker.data / "key-ring", *at, *node_flags(broker))
         assert clients.read("again") == clients.read("plain")
         assert "secret" in ottla("encryption", "status", *at) and "plain" in ottla("erase", "--list", *at)
-    plain, secret = (("verify", "--receipt", work / f"{it}.json", *settings_of(broker)) for it in ("plain", "secret"))
+    plain, secret = (("verify", "--receipt", work / f"{it}.json", *node_flags(broker)) for it in ("plain", "secret"))
     ottla(*plain, broker.data, says="proved")
     ottla(*secret, broker.data, says="proved")
     backup = (work / "backup", "--key-ring", broker.data / "key-ring")

@@ -1,22 +1,18 @@
 """A cluster whose disks can be made to hang or fail, and whose stored records can be found and damaged."""
 
-import subprocess
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from confluent_kafka import Consumer, Producer, TopicPartition
-
-from harness import admin_requests
+from harness import admin_requests, cli
 from harness.cluster import Node
 from harness.gauges import metrics
 from harness.operated import OperatedCluster
 from harness.raw_client import RawClient
-from harness.reading import to_the_end
 from harness.seed import SEEDED
 from harness.sick_disk import SickDisk, flip_bit
-from harness.waiting import LIMIT_S, until
+from harness.waiting import until
 
 SEALS_AT_ONCE = {"ottla.seal.delay.ms": "300"}
 SCRUBS_OFTEN = {"ottla.scrub.interval.ms": "200", "ottla.scrub.bytes.per.second": "200000000"}
@@ -52,12 +48,9 @@ class SickCluster(OperatedCluster):
 
     def fill(self, topic: str, count: int = 100, length: int = 500) -> list[bytes]:
         """Writes `count` batches of one record each to partition 0, and adds them to `expected`."""
-        producer = Producer({"bootstrap.servers": self.bootstrap, "enable.idempotence": True, "batch.num.messages": 1})
         records = [(b"k%d" % number, SEEDED.randbytes(length)) for number in range(count)]
-        errors: list[object] = []
-        for key, value in records:
-            producer.produce(topic, value, key, 0, on_delivery=lambda error, _: errors.append(error))
-        assert producer.flush(LIMIT_S) == 0 and not any(errors), errors
+        self.produce(topic, [{"key": key, "value": value, "partition": 0} for key, value in records],
+                     enable_idempotence=True, batch_num_messages=1)
         self.expected.setdefault(topic, []).extend(records)
         return [value for _, value in records]
 
@@ -80,21 +73,11 @@ class SickCluster(OperatedCluster):
 
     def messages(self, topic: str, partitions: int = 1, committed: bool = True) -> list[Any]:
         isolation = "read_committed" if committed else "read_uncommitted"
-        consumer = Consumer({"bootstrap.servers": self.bootstrap, "group.id": "reader", "fetch.wait.max.ms": 20,
-                             "enable.auto.commit": False, "enable.partition.eof": True, "log_level": 0,
-                             "isolation.level": isolation, "auto.offset.reset": "earliest", "check.crcs": True})
-        consumer.assign([TopicPartition(topic, index, -2) for index in range(partitions)])
-        return to_the_end(consumer, topic, partitions)
-
-    def commit(self, group: str, topic: str, offset: int) -> None:
-        consumer = Consumer({"bootstrap.servers": self.bootstrap, "group.id": group, "log_level": 0})
-        consumer.commit(offsets=[TopicPartition(topic, 0, offset)], asynchronous=False)
-        consumer.close()
+        return self.consume(topic, partitions, isolation_level=isolation, auto_offset_reset="earliest")
 
     def status(self) -> tuple[int, str]:
         """The exit code and the output of `ottla status`, with its lines joined."""
-        done = subprocess.run([self.entry.target.program, "status", "--bootstrap-server", self.bootstrap],
-                              capture_output=True, text=True, timeout=LIMIT_S, check=False)
+        done = cli.run("status", "--bootstrap-server", self.bootstrap, code=None)
         return done.returncode, " ".join((done.stdout + done.stderr).split())
 
     def await_status(self, words: str) -> str:
@@ -116,9 +99,7 @@ class SickCluster(OperatedCluster):
         self.stop()
         for node in self.nodes:
             keys = [f"--override={key}={value}" for key, value in node.settings.items() if "root.key" in key]
-            done = subprocess.run([node.target.program, "verify", node.data, *keys],
-                                  capture_output=True, text=True, timeout=LIMIT_S, check=False)
-            assert done.returncode == 0, f"node {node.number}: {done.stdout}{done.stderr}"
+            cli.run("verify", node.data, *keys)
 
 
 def gauges(node: Node) -> dict[str, float]:

@@ -4,13 +4,11 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from confluent_kafka import Producer
 from sick_cluster import SickCluster
 
 from harness.raw_client import RawClient
 from harness.seed import SEEDED
 from harness.volume import Volume
-from harness.waiting import LIMIT_S
 
 MIB = 1 << 20
 VOLUME_BYTES = 320 * MIB
@@ -33,15 +31,10 @@ def on_volumes(work: Path, nodes: int, settings: dict[str, str] | None = None
 
 def write(cluster: SickCluster, topic: str, size: int, partitions: int = 1) -> int:
     """Writes about `size` bytes to the partitions in turn, one record to a batch. Returns the records of each."""
-    producer = Producer({"bootstrap.servers": cluster.bootstrap, "enable.idempotence": True, "batch.num.messages": 1,
-                         "log_level": 0})
     count = size // RECORD_BYTES // partitions
     value = SEEDED.randbytes(RECORD_BYTES)
-    errors: list[object] = []
-    for _ in range(count):
-        for partition in range(partitions):
-            producer.produce(topic, value, partition=partition, on_delivery=lambda error, _: errors.append(error))
-    assert producer.flush(LIMIT_S) == 0 and not any(errors), next(filter(None, errors), "not acknowledged")
+    cluster.produce(topic, [{"value": value, "partition": partition} for partition in range(partitions)] * count,
+                    enable_idempotence=True, batch_num_messages=1)
     return count
 
 

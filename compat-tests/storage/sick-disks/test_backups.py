@@ -11,18 +11,14 @@ from pathlib import Path
 from sick_cluster import SickCluster
 from small_volumes import MIB, RESERVE_BYTES, VOLUME_BYTES, delete_records, on_volumes, write
 
+from harness import cli
 from harness.sick_disk import Fault, flip_bit
 from harness.volume import run
 from harness.waiting import LIMIT_S, until
 
 
-def offline(cluster: SickCluster, *words: str | Path) -> subprocess.CompletedProcess[str]:
-    command = [cluster.entry.target.program, *words]
-    return subprocess.run(command, capture_output=True, text=True, timeout=LIMIT_S, check=False)
-
-
 def back_up(cluster: SickCluster, *words: str | Path) -> subprocess.CompletedProcess[str]:
-    return offline(cluster, "backup", "--data-dir", cluster.entry.data, *words)
+    return cli.run("backup", "--data-dir", cluster.entry.data, *words, code=None)
 
 
 @contextmanager
@@ -82,7 +78,7 @@ def test_a_backup_to_another_mount_of_the_same_disk_checks_for_space(tmp_path: P
             run(["umount", mount])
         write(cluster, "bulk", MIB)
         assert back_up(cluster, mount / "monday").returncode == 0, "within one mount, the files are linked"
-        assert offline(cluster, "verify", mount / "monday").returncode == 0
+        cli.run("verify", mount / "monday")
 
 
 def test_files_that_a_backup_links_to_are_not_rewritten_for_space(tmp_path: Path) -> None:
@@ -110,6 +106,6 @@ def test_a_damaged_backup_is_restored_only_on_request(tmp_path: Path) -> None:
         assert back_up(cluster, "--copy", backup).returncode == 0
         path = next(path for path in backup.rglob("*.values") if value in path.read_bytes())
         flip_bit(path, path.read_bytes().find(value))
-        refused = offline(cluster, "restore", backup, restored)
+        refused = cli.run("restore", backup, restored, code=None)
         assert refused.returncode == 1 and path.name in refused.stderr and not list(restored.iterdir()), refused
-        assert offline(cluster, "restore", "--allow-damage", backup, restored).returncode == 0
+        cli.run("restore", "--allow-damage", backup, restored)

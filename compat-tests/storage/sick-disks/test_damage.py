@@ -120,7 +120,7 @@ def test_a_damaged_commit_does_not_block_other_groups(tmp_path: Path) -> None:
         cluster.replicated("orders", [1, 2, 3])
         cluster.fill("orders", 10)
         for group, offset in (("the-damaged-group", 3), ("the-damaged-group", 4), ("bystander", 7)):
-            cluster.commit(group, "orders", offset)
+            cluster.commit_offsets(group, "orders", {0: offset})
         first, second, _ = cluster.partition("__consumer_offsets")["replica_nodes"]
         cluster.seal(b"bystander")
         damage(cluster.node(second), "sealed", b"the-damaged-group")

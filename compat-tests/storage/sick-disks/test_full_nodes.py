@@ -8,7 +8,7 @@ from sick_cluster import SickCluster
 from small_volumes import MIB, RESERVE_BYTES, delete_records, on_volumes, write
 
 from harness.cluster import Node
-from harness.reading import to_the_end
+from harness.fixture import read_to_end
 from harness.volume import Volume, ask
 from harness.waiting import until
 
@@ -32,10 +32,10 @@ def test_a_full_leader_hands_over_what_has_other_replicas(tmp_path: Path) -> Non
         cluster.replicated("local", [1])
         cluster.fill("orders", 10)
         cluster.fill("local", 10)
-        cluster.commit("group", "orders", 1)
+        cluster.commit_offsets("group", "orders", {0: 1})
         fill_up(cluster.node(1), volumes[1])
         cluster.fill("orders", 10)
-        cluster.commit("group", "orders", 2)
+        cluster.commit_offsets("group", "orders", {0: 2})
         cluster.check_data()
         assert in_sync(cluster, "orders") == {2, 3}
         assert in_sync(cluster, "__consumer_offsets") == {1, 2, 3}
@@ -58,10 +58,10 @@ def test_groups_read_and_commit_while_all_disks_are_full(tmp_path: Path) -> None
         consumer = Consumer({"bootstrap.servers": cluster.bootstrap, "group.id": "group", "log_level": 0,
                              "auto.offset.reset": "earliest", "enable.partition.eof": True})
         consumer.subscribe(["orders"])
-        assert len(to_the_end(consumer, "orders", 1)) == count
+        assert len(read_to_end(consumer, "orders", 1)) == count
         # That nothing happens takes time to show: a full leader would resign after five seconds.
         for offset in range(1, 25):
-            cluster.commit("group", "orders", offset)
+            cluster.commit_offsets("group", "orders", {0: offset})
             assert " down" not in cluster.await_status("is full")
             time.sleep(0.5)
         assert {topic: cluster.partition(topic)["leader_id"] for topic in topics} == dict(zip(topics, [1, 2, 3]))

@@ -3,7 +3,6 @@
 import itertools
 import re
 import shutil
-import subprocess
 import threading
 from collections import Counter
 from collections.abc import Iterator
@@ -13,6 +12,7 @@ from pathlib import Path
 from confluent_kafka import Producer
 from sick_cluster import SickCluster
 
+from harness import cli
 from harness.cluster import Node
 from harness.waiting import LIMIT_S, until
 
@@ -23,9 +23,7 @@ SERIALS = [itertools.count() for _ in range(PRODUCERS)]
 
 def run_on(node: Node, *words: str | Path) -> str:
     """Runs a command with the settings of a node."""
-    command = node.target.command(node)
-    settings = command[command.index(node.target.program) + 1:]
-    return subprocess.run([node.target.program, *words, *settings], capture_output=True, text=True, check=True).stdout
+    return cli.ottla(*words, *cli.node_flags(node))
 
 
 def directories(node: Node) -> list[str]:
@@ -37,8 +35,7 @@ def metadata_end(node: Node) -> int:
 
 
 def started(cluster: SickCluster, number: int) -> Producer:
-    producer = Producer({"bootstrap.servers": cluster.bootstrap, "transactional.id": f"producer-{number}",
-                         "log_level": 0, "linger.ms": 0, "retry.backoff.ms": 5})
+    producer = cluster.producer(transactional_id=f"producer-{number}", linger_ms=0, retry_backoff_ms=5)
     producer.init_transactions(LIMIT_S)
     producer.list_topics("orders", LIMIT_S)
     return producer

@@ -119,7 +119,7 @@ def test_groups_keep_their_offsets_when_the_disk_of_their_coordinator_hangs(tmp_
     with SickCluster(tmp_path, 3, settings=QUICK_STALLS) as cluster:
         cluster.replicated("read", [1, 2, 3])
         cluster.fill("read", 10)
-        cluster.commit("readers", "read", 7)
+        cluster.commit_offsets("readers", "read", {0: 7})
         sick = cluster.partition("__consumer_offsets")["leader_id"]
         cluster.entry = cluster.node(sick % 3 + 1)
         with cluster.disks[sick].injected(Fault.HANG_WRITES):

@@ -16,6 +16,7 @@ from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, Topi
 
 from harness import buckets, load
 from harness.cluster import Cluster, Node
+from harness.fixture import ClusterFixture
 from harness.raw_client import RawClient
 from harness.volume import ask
 from harness.waiting import LIMIT_S, until
@@ -52,12 +53,15 @@ class Found(NamedTuple):
     epoch: int
 
 
-class Bed:
+class Bed(ClusterFixture):
     """Nodes that reach their bucket through a proxy, unless it is a folder."""
+
+    producer_settings = {"enable.idempotence": True, "batch.num.messages": 16}
 
     def __init__(self, work: Path, store: buckets.Store, proxy: buckets.FaultProxy, size: int,
                  settings: Settings) -> None:
-        self.work, self.store, self.proxy = work, store, proxy
+        super().__init__(work=work, settings={"reconnect.backoff.max.ms": 200})
+        self.store, self.proxy = store, proxy
         self.cluster = Cluster(work, size, {**EAGER, **(ALONE if size == 1 else {}), **settings})
         self.nodes: list[Node] = self.cluster.nodes
         # What a consumer with read_committed must get, by topic and partition.
@@ -127,12 +131,6 @@ class Bed:
         """Takes what lies below `start` out of the books of partition 0."""
         self.books[topic, 0] = [record for record in self.books[topic, 0] if record.offset >= start]
 
-    def producer(self, **settings: Any) -> Producer:
-        """An idempotent producer with batches of 16 records."""
-        return Producer({"bootstrap.servers": self.bootstrap, "enable.idempotence": True, "batch.num.messages": 16,
-                         "log_level": 0, "reconnect.backoff.max.ms": 200,
-                         **{name.replace("_", "."): value for name, value in settings.items()}})
-
     def write(self, topic: str, count: int = 2000, partitions: int = 1, producer: Producer | None = None,
               counts: bool = True, keys: list[str] | None = None) -> None:
         """Writes so many records to each partition, by default ten times the local retention."""
@@ -153,20 +151,17 @@ class Bed:
                                  timestamp=self.first_ms + self.written)
         assert not producer.flush(LIMIT_S) and not failures, f"{topic}: not all was acknowledged: {failures[:1]}"
 
-    def consumer(self, **settings: Any) -> Consumer:
-        """A consumer that commits nothing, and never resets."""
-        return Consumer({"bootstrap.servers": self.bootstrap, "group.id": "reader", "enable.auto.commit": False,
-                         "auto.offset.reset": "error", "check.crcs": True, "enable.partition.eof": True,
-                         "isolation.level": "read_committed", "fetch.wait.max.ms": 50, "log_level": 0,
-                         "fetch.error.backoff.ms": 50, "reconnect.backoff.max.ms": 200,
-                         **{name.replace("_", "."): value for name, value in settings.items()}})
+    def strict_consumer(self) -> Consumer:
+        """A consumer that never resets its offset."""
+        return self.consumer(auto_offset_reset="error", enable_partition_eof=True, fetch_wait_max_ms=50,
+                             fetch_error_backoff_ms=50)
 
     @contextmanager
     def reading(self, topic: str, start: int = -2) -> Iterator["Reader"]:
         """A consumer of all partitions, which must have read what the books say by the end of the block."""
         books = {p: [one for one in book if one.offset >= start] for (name, p), book in self.books.items()
                  if name == topic}
-        reader = Reader(self.consumer(), topic, books, start)
+        reader = Reader(self.strict_consumer(), topic, books, start)
         try:
             yield reader
             until(f"{topic} is read to its end", reader.poll)

@@ -1,34 +1,22 @@
 """The `ottla` command, as the cases of this suite run it against a `Bed`."""
 
 import json
-import os
-import subprocess
 from pathlib import Path
 from typing import Any
 
 from bed import Bed, Settings
+from harness.cli import node_flags, ottla
 from harness.cluster import Node
-from harness.waiting import LIMIT_S
-
-
-def ottla(work: Path, *arguments: object, code: int | None = 0, says: str = "") -> str:
-    """Runs the program, which must exit with `code` and print `says`. Returns its standard output."""
-    done = subprocess.run([os.environ["OTTLA_BIN"], *map(str, arguments)], capture_output=True, text=True, cwd=work,
-                          stdin=subprocess.DEVNULL, timeout=LIMIT_S, check=False)
-    said = done.stdout + done.stderr
-    assert code in (None, done.returncode) and says in said, f"{arguments[0]}: code {done.returncode}: {said[-2000:]}"
-    return done.stdout
 
 
 def online(bed: Bed, *arguments: object, code: int | None = 0, says: str = "") -> str:
     """A command that is a client of the cluster."""
-    return ottla(bed.work, *arguments, "--bootstrap-server", bed.bootstrap, code=code, says=says)
+    return bed.run(*arguments, code=code, says=says).stdout
 
 
 def offline(node: Node, *arguments: object, code: int | None = 0, says: str = "") -> str:
     """A command with the settings of a node."""
-    command = node.target.command(node)
-    return ottla(node.work, *arguments, *command[command.index(node.target.program) + 1:], code=code, says=says)
+    return ottla(*arguments, *node_flags(node), code=code, says=says, cwd=node.work)
 
 
 def erase(bed: Bed, topic: str, key: str, *options: object) -> Any:
@@ -39,7 +27,7 @@ def erase(bed: Bed, topic: str, key: str, *options: object) -> Any:
 def root_key(work: Path, name: str = "root.key") -> Settings:
     """Creates a root key. Returns the settings that encrypt every topic under it."""
     (work / name).touch(0o600)
-    (work / name).write_text(ottla(work, "encryption", "new-root-key"))
+    (work / name).write_text(ottla("encryption", "new-root-key"))
     return {"ottla.encryption.root.key": f"file:{work / name}", "ottla.encrypt": "true"}
 
 

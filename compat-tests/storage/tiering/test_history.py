@@ -5,7 +5,8 @@ import shutil
 from pathlib import Path
 
 from bed import EAGER, LATEST, TIERED, Bed, tiered
-from commands import offline, online, ottla, restorable_end, restore_points, root_key
+from commands import offline, online, restorable_end, restore_points, root_key
+from harness.cli import ottla
 from harness.cluster import Node
 from harness.waiting import until
 
@@ -41,7 +42,7 @@ def back_up(node: Node) -> Path:
 def restore(node: Node, backup: Path) -> None:
     """Replaces the directory of a node that does not run."""
     shutil.rmtree(node.data, ignore_errors=True)
-    ottla(node.work, "restore", backup, node.data)
+    ottla("restore", backup, node.data, cwd=node.work)
     if backup.with_suffix(".ring").exists():
         shutil.copy(backup.with_suffix(".ring"), node.data / "key-ring")
 

@@ -27,7 +27,7 @@ def transact(bed: Bed, producer: Producer, rounds: int) -> None:
 
 def read_by_time(bed: Bed) -> None:
     """Times in the tier, at the border and on the disk."""
-    book, consumer = bed.books["t", 0], bed.consumer()
+    book, consumer = bed.books["t", 0], bed.strict_consumer()
     local = bed.offset("t", EARLIEST_LOCAL)
     border = sum(record.offset < local for record in book)
     for record in (book[0], book[1], book[333], book[border - 1], *book[border:][:1], book[-1]):
