@@ -100,6 +100,7 @@ class Ledger:
 
     def __init__(self, bootstrap, topic, partitions, length, settings, pause_s=0):
         self.topic, self.partitions, self.length, self.pause_s = topic, partitions, length, pause_s
+        self.bootstrap = bootstrap
         self.producer = Producer({"bootstrap.servers": bootstrap, "linger.ms": 2, "message.timeout.ms": 0,
                                   "queue.buffering.max.messages": 20000, "reconnect.backoff.max.ms": 200,
                                   "retry.backoff.ms": 50, **settings})
@@ -193,6 +194,11 @@ class Ledger:
         self.thread.join(TIMEOUT_S * 3)
         if self.thread.is_alive():
             raise TimeoutError(f"{self.topic}: the producer does not finish")
+
+    def finish(self, exactly_once=True, **options):
+        """Stops sending, and checks the topic for lost, duplicated and reordered records with `verify`."""
+        self.stop()
+        return verify(self.bootstrap, self, exactly_once, **options)
 
 
 def verify(bootstrap, ledger, exactly_once, login=None, ordered=True):

@@ -209,8 +209,7 @@ def test_rolling_restart(work: Path) -> None:
         ledger.await_every_partition()
         refused = 'kafka_network_requestmetrics_errors_total{request="Produce",error="NOT_ENOUGH_REPLICAS"}'
         expect("no write lacked replicas", not any(metric(node, refused) for node in cluster.nodes), refused)
-        ledger.stop()
-        load.verify(cluster.bootstrap, ledger, exactly_once=True)
+        ledger.finish()
         # Without a controlled shutdown a node follows its leaders to the last moment.
         ledger = load.Ledger(cluster.bootstrap, "orders", 6, 1000, {}, pause_s=0.001)
         cluster.node(3).stop()

@@ -61,8 +61,7 @@ def under_load(cluster: Cluster) -> Iterator[load.Ledger]:
         ledger.start()
         await_in_sync(cluster, ledger)
         yield ledger
-        ledger.stop()
-        load.verify(cluster.bootstrap, ledger, exactly_once=True)
+        ledger.finish()
         assert not any(node.panics for node in cluster.nodes)
 
 

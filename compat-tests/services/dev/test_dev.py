@@ -147,8 +147,7 @@ def test_three_nodes(work: Path) -> None:
         assert [node["running"] for node in broker.fault("start-node", "2")["nodes"]] == [False, True, False]
         broker.fault("clear")
         ledger.await_every_partition()
-        ledger.stop()
-        load.verify(broker.addresses["bootstrap_servers"], ledger, exactly_once=True)
+        ledger.finish()
         assert http("GET", schemas) == (200, '["s"]')
 
 

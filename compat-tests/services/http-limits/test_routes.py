@@ -3,7 +3,6 @@
 import json
 import re
 import sys
-import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -12,10 +11,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from confluent_kafka import Producer
 from tenants import FORM, JSON_RECORDS, MIB, SMALL_NODE, V2, create, within_limit, write
 
-from harness.waiting import LIMIT_S
+from harness import load
 from harness.web import Site
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -162,21 +160,14 @@ class Sender:
 def steady_producer(site: Site) -> Iterator[None]:
     """Fails unless every record of a producer on another topic is acknowledged within five seconds."""
     create(site, "steady")
-    producer, done, errors = Producer({**site.kafka(), "message.timeout.ms": 5000}), threading.Event(), []
-
-    def run() -> None:
-        while not done.wait(0.02):
-            producer.produce("steady", b"v", on_delivery=lambda error, _: errors.append(error))
-            producer.flush(LIMIT_S)
-
-    thread = threading.Thread(target=run)
-    thread.start()
+    ledger = load.Ledger(site.bootstrap, "steady", 1, 1, {**site.kafka(), "message.timeout.ms": 5000}, pause_s=0.02)
+    ledger.start()
     try:
         yield
     finally:
-        done.set()
-        thread.join()
-    assert errors and not any(errors)
+        ledger.stopping.set()
+    ledger.finish(exactly_once=False, login=site.kafka(), ordered=False)
+    assert 0 < ledger.acked_total == sum(ledger.sent)
 
 
 def among(responses: dict[int, bytes], statuses: set[int]) -> dict[int, bytes]:

@@ -63,7 +63,6 @@ def test_random_corruptions_are_repaired_without_an_operator(tmp_path: Path) -> 
         print(f"corruptions: {dict(done)}")
         assert all(done[folder] for folder in FOLDERS)
         for ledger in ledgers:
-            ledger.stop()
-            load.verify(cluster.bootstrap, ledger, exactly_once=True)
+            ledger.finish()
         cluster.await_repaired()
         cluster.verify()

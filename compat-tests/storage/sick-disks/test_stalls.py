@@ -32,8 +32,7 @@ def finish(cluster: SickCluster, *ledgers: load.Ledger) -> None:
     cluster.healthy_status()
     for ledger in ledgers:
         ledger.await_every_partition()
-        ledger.stop()
-        load.verify(cluster.bootstrap, ledger, exactly_once=True)
+        ledger.finish()
 
 
 def controller_of(cluster: SickCluster) -> int:
