@@ -19,8 +19,8 @@ from pathlib import Path
 import pytest
 from command_tree import commands
 from flag_examples import ELSEWHERE, EXAMPLES, FILES, IGNORED, SETUP, Example
-from harness import data_incidents
-from harness.waiting import LIMIT_S, until
+from harness import cli, data_incidents
+from harness.waiting import until
 from harness.web import Site
 
 WARNING = r"^ottla: warning: --\S+ has no effect.*"
@@ -44,9 +44,8 @@ class Clusters:
     def run(self, line: str) -> Outcome:
         """The exit code, and the standard output followed by the standard error."""
         words = [re.sub(r"\$(\w+)", lambda found: self.values[found[1]], word) for word in shlex.split(line)]
-        ended = subprocess.run([os.environ["OTTLA_BIN"], *words], env=self.variables, cwd=self.work, timeout=LIMIT_S,
-                               stdin=subprocess.DEVNULL, capture_output=True, check=False)
-        text = (ended.stdout + ended.stderr).decode(errors="backslashreplace")
+        ended = cli.run(*words, code=None, errors="backslashreplace", env=self.variables, cwd=self.work)
+        text = ended.stdout + ended.stderr
         assert "For more information, try '--help'" not in text, f"invalid command line: {line}\n{text}"
         return ended.returncode, text
 

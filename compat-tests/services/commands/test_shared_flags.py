@@ -8,15 +8,15 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 from command_tree import commands
+from harness import cli
 from harness.waiting import LIMIT_S, until
 from harness.web import Site
 
 NOT_COMPLETE = 3
 
 
-def _run(work: Path, *words: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run([os.environ["OTTLA_BIN"], *words], env={}, cwd=work, stdin=subprocess.DEVNULL,
-                          capture_output=True, text=True, timeout=LIMIT_S, check=False)
+def _run(work: Path, *words: str) -> cli.Result:
+    return cli.run(*words, code=None, env={}, cwd=work)
 
 
 def test_every_schemas_command_sends_the_token(work: Path) -> None:

@@ -11,7 +11,8 @@ from pathlib import Path
 
 import pytest
 from command_tree import Command, commands
-from harness.waiting import LIMIT_S, until
+from harness import cli
+from harness.waiting import until
 from harness.web import Site
 
 # These connect to no cluster. `fault` connects only to the fault injection port of `ottla dev`.
@@ -62,8 +63,7 @@ def _is_local(command: Command) -> bool:
 
 
 def _run(site: Site, words: list[str], **variables: str) -> tuple[int, str, str]:
-    ended = subprocess.run([os.environ["OTTLA_BIN"], *words], env=variables, cwd=site.work, stdin=subprocess.DEVNULL,
-                           capture_output=True, text=True, timeout=LIMIT_S, check=False)
+    ended = cli.run(*words, code=None, env=variables, cwd=site.work)
     return ended.returncode, ended.stdout, ended.stderr
 
 

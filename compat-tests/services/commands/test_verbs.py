@@ -7,6 +7,7 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
+from harness import cli
 from harness.waiting import LIMIT_S, until
 from harness.web import Site
 from test_records import ends, line_of, send
@@ -95,9 +96,8 @@ def test_ports_of_other_services(work: Path) -> None:
     with Site(work, nodes=2) as site:
         controller = site.node().settings["listeners"].split("CONTROLLER://")[1].split(",")[0]
         for address, why in ((site.listener("registry"), "serves HTTP"), (controller, "is a controller listener")):
-            ended = subprocess.run([os.environ["OTTLA_BIN"], "-B", address, "topics"], env={}, capture_output=True,
-                                   text=True, timeout=LIMIT_S, check=False)
-            assert ended.returncode == 1 and why in ended.stderr and "TLS" not in ended.stderr, ended.stderr
+            ended = cli.run("-B", address, "topics", code=1, env={})
+            assert why in ended.stderr and "TLS" not in ended.stderr, ended.stderr
 
 
 def test_produce_on_a_full_disk(work: Path) -> None:

@@ -1,21 +1,16 @@
 """The pages of refusals and of clients, with two incidents: a missing ACL, and a record that is too large."""
 
-
 from confluent_kafka import Consumer, Producer
-from confluent_kafka.admin import AdminClient, NewTopic
+from confluent_kafka.admin import AdminClient
 from harness.refused import paste, produce, refusal, settings_of
 from harness.waiting import LIMIT_S, until
 from playwright.sync_api import expect
 from stage import MARKUP, Tab, site
 
 
-def _create(topic: str, partitions: int = 1, config: dict[str, str] | None = None) -> None:
-    site().admin().create_topics([NewTopic(topic, partitions, 3, config=config or {})])[topic].result(LIMIT_S)
-
-
 def test_incident_missing_acl() -> None:
     """Page and command say which right a producer lacks, and the printed command lets it produce."""
-    _create("payments")
+    site().create_topic("payments", 1, 3)
     checkout = settings_of(site(), "checkout", "checkout-service")
     assert produce(checkout, "payments") == "TOPIC_AUTHORIZATION_FAILED"
     reason = "No ACL grants User:checkout Describe permission on topic payments."
@@ -45,7 +40,7 @@ def test_incident_missing_acl() -> None:
 
 def test_incident_record_too_large() -> None:
     """Page and command name the size, the topic and its limit, and the printed command makes room."""
-    _create("thumbnails", config={"max.message.bytes": "1000"})
+    site().create_topic("thumbnails", 1, 3, {"max.message.bytes": "1000"})
     uploader, value = {**site().kafka(), "client.id": "uploader"}, bytes(3000)
     assert produce(uploader, "thumbnails", value) == "MSG_SIZE_TOO_LARGE"
     reason = ("A batch of 3,070 bytes with 1 record is too large for topic thumbnails, "
@@ -76,7 +71,7 @@ def test_refusals_of_controller_and_services() -> None:
 
 def test_clients() -> None:
     """A client is one row for all nodes, has a page of its own, and leaves with its connections."""
-    _create("shipments", 3)
+    site().create_topic("shipments", 3, 3)
     site().allow(MARKUP, "READ", "GROUP", f"clients{MARKUP}")
     site().allow(MARKUP, "READ", "TOPIC", "shipments")
     writer = Producer({**site().kafka(), "client.id": "warehouse"})

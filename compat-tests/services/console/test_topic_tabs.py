@@ -9,7 +9,7 @@ from itertools import cycle, islice
 from pathlib import Path
 
 from confluent_kafka import Consumer
-from confluent_kafka.admin import ConfigResource, NewTopic, ResourceType
+from confluent_kafka.admin import ConfigResource, ResourceType
 from harness.waiting import LIMIT_S, until
 from harness.web import Site
 from playwright.sync_api import expect
@@ -127,7 +127,7 @@ def test_a_healthy_busy_cluster_shows_no_notice(work: Path) -> None:
              "topics/busy/records/live", *["topics/busy/records"] * 5]
     is_done = threading.Event()
     with Site(work, 3) as nodes, ThreadPoolExecutor(3) as pool, Tab(None, nodes.url("console") + "/") as tab:
-        nodes.admin().create_topics([NewTopic("busy", 3, 3)])["busy"].result(LIMIT_S)
+        nodes.create_topic("busy", 3, 3)
 
         def produce() -> int:
             sender, sent = producer(on=nodes), 0

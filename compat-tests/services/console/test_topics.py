@@ -6,9 +6,8 @@ from typing import Any
 
 import pytest
 from chaos.asks import reassign
-from confluent_kafka import Consumer, Producer, TopicPartition
-from confluent_kafka.admin import NewTopic
-from harness.waiting import LIMIT_S, until
+from confluent_kafka import Consumer, TopicPartition
+from harness.waiting import until
 from harness.web import USERS, Site, password
 from playwright.sync_api import expect
 from stage import MARKUP, Tab, site
@@ -16,14 +15,11 @@ from topic_data import leave
 
 
 def _fill(topic: str, records: int, partition: int = 0) -> None:
-    producer = Producer({**site().kafka(), "log_level": 0})
-    for number in range(records):
-        producer.produce(topic, f"record {number}".encode(), partition=partition)
-    assert producer.flush(LIMIT_S) == 0
+    site().produce(topic, [{"value": f"record {number}", "partition": partition} for number in range(records)])
 
 
 def _create(topic: str, partitions: int) -> None:
-    site().admin().create_topics([NewTopic(topic, partitions, 3)])[topic].result(LIMIT_S)
+    site().create_topic(topic, partitions, 3)
     until("the topic on the console's node", lambda: site().rest(2).get(f"/topics/{topic}").status == 200)
 
 

@@ -23,7 +23,7 @@ def create(partitions: int, *topics: str, settings: dict[str, str] | None = None
 
 def producer(settings: dict[str, Any] | None = None, on: Site | None = None) -> Producer:
     """A producer of the administrator."""
-    return Producer({**(on or site()).kafka(), "log_level": 0, "linger.ms": 1, **(settings or {})})
+    return (on or site()).producer({"linger.ms": 1, **(settings or {})})
 
 
 def write(topic: str, records: Iterable[dict[str, Any]], by: Producer | None = None) -> None:

@@ -10,9 +10,10 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from confluent_kafka import Consumer, KafkaError, Message, Producer
 from confluent_kafka.admin import AdminClient
 
+from harness import cli
+from harness.fixture import ClusterFixture, try_produce
 from harness.waiting import LIMIT_S, until
 
 PROGRAM = os.environ["OTTLA_BIN"]
@@ -30,13 +31,12 @@ def http(method: str, url: str, body: object = None, **headers: str) -> tuple[in
         return refusal.code, refusal.read().decode()
 
 
-def ottla(temporary: Path, *words: str) -> subprocess.CompletedProcess[str]:
+def ottla(temporary: Path, *words: str) -> cli.Result:
     """Runs a command to its end."""
-    env = {**os.environ, "TMPDIR": str(temporary)}
-    return subprocess.run([PROGRAM, *words], env=env, capture_output=True, text=True, timeout=LIMIT_S, check=False)
+    return cli.run(*words, code=None, env={**os.environ, "TMPDIR": str(temporary)})
 
 
-class Dev:
+class Dev(ClusterFixture):
     """A running `ottla dev`."""
 
     def __init__(self, temporary: Path, *words: str) -> None:
@@ -47,8 +47,8 @@ class Dev:
         assert self.process.stdout
         self.addresses: dict[str, Any] = json.loads(self.process.stdout.readline())
         self.directory = Path(self.addresses["data_dir"])
-        self.settings = {"bootstrap.servers": self.addresses["bootstrap_servers"], "log_level": 0,
-                         "retry.backoff.ms": 10, "reconnect.backoff.ms": 10, "reconnect.backoff.max.ms": 100}
+        backoff = {"retry.backoff.ms": 10, "reconnect.backoff.ms": 10, "reconnect.backoff.max.ms": 100}
+        super().__init__(self.addresses["bootstrap_servers"], settings={"log_level": 0, **backoff})
 
     def fault(self, *words: str) -> Any:
         """Runs `ottla fault`, which must succeed; returns its answer."""
@@ -60,29 +60,20 @@ class Dev:
         """How many requests have met each fault."""
         return [fault["hits"] for fault in self.fault("list")["faults"]]
 
-    def admin(self) -> AdminClient:
-        return AdminClient(self.settings)
-
     def leaders(self, topic: str) -> list[int]:
         """The leader of each partition, as a new client is told."""
-        partitions = self.admin().list_topics(topic, LIMIT_S).topics[topic].partitions
+        partitions = AdminClient(self.kafka()).list_topics(topic, LIMIT_S).topics[topic].partitions
         return [partitions[index].leader for index in sorted(partitions)]
 
     def send(self, topic: str, value: str, settings: dict[str, Any] | None = None) -> str | None:
         """Produces one record with a new producer; returns the name of its error."""
-        producer, errors = Producer({**self.settings, "linger.ms": 0, **(settings or {})}), []
-
-        def delivered(error: KafkaError | None, _: Message) -> None:
-            errors.append(error and error.name())
-
-        producer.produce(topic, value, on_delivery=delivered)
-        producer.flush(LIMIT_S)
-        return errors[0]
+        (report,) = try_produce(self.producer({"linger.ms": 0, **(settings or {})}), topic, [{"value": value}])
+        error = report.error()
+        return error.name() if error else None
 
     def read(self, topic: str, last: str, group: str = "readers") -> list[str]:
         """The values of a topic with one partition, as far as `last`, read in a group."""
-        consumer = Consumer({**self.settings, "group.id": group, "auto.offset.reset": "earliest",
-                             "enable.auto.commit": False, "fetch.error.backoff.ms": 10})
+        consumer = self.consumer(group, auto_offset_reset="earliest", fetch_error_backoff_ms=10)
         values: list[str] = []
 
         def has_last() -> bool:

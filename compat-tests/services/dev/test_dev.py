@@ -128,7 +128,7 @@ def test_three_nodes(work: Path) -> None:
     with dev(work, "--nodes", "3", "t:3") as broker:
         schemas = broker.addresses["registry_url"] + "/subjects"
         ledger = load.Ledger(broker.addresses["bootstrap_servers"], "t", 3, 100,
-                             {**broker.settings, "enable.idempotence": True}, pause_s=0.005)
+                             {**broker.kafka(), "enable.idempotence": True}, pause_s=0.005)
         ledger.start()
         # Neither replication nor the registry meets the faults of clients.
         broker.fault("drop", "Fetch", "--until-cleared")
