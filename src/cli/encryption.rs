@@ -126,7 +126,7 @@ impl EncryptionArgs {
                 let cluster = self.shared.client.cluster_name();
                 confirm(&format!("Retire the encryption keys of {whose} in {cluster}?"), self.shared.yes)?;
             }
-            self.shared.give(&client, action, topic, &[]).await.map(exit_code)
+            self.shared.run_job(&client, action, topic, &[]).await.map(exit_code)
         })
     }
 
@@ -134,7 +134,7 @@ impl EncryptionArgs {
     /// key.
     async fn rotate_root(&self, client: &KafkaClient, is_restarted: bool) -> Result<ExitCode, String> {
         let before = client.keys().await?.answers;
-        let receipt = self.shared.give(client, JobAction::RotateRoot, "", &[]).await?;
+        let receipt = self.shared.run_job(client, JobAction::RotateRoot, "", &[]).await?;
         let roots = root_keys(&receipt.order);
         let is_same = before.iter().all(|(_, keys)| roots.contains(keys.root.as_str()));
         if receipt.is_complete && is_same && !is_restarted {

@@ -64,7 +64,7 @@ impl JobArgs {
     }
 
     /// Starts a job, waits for it, and reports its receipt.
-    pub(super) async fn give(
+    pub(super) async fn run_job(
         &self,
         client: &KafkaClient,
         action: JobAction,

@@ -34,6 +34,7 @@ const RENAMED_TARGETS: &[(&str, &str)] = &[
     ("ottla_partitions::upkeep", "ottla_partitions::maintenance"),
     ("ottla_broker::facts", "ottla_broker::diagnostics"),
     ("ottla_mirror::copying::answers", "ottla_mirror::copying::responses"),
+    ("ottla_mirror::syncing::stop", "ottla_mirror::syncing::cutover"),
 ];
 
 /// How long the process waits at exit for a blocked log output.

@@ -38,7 +38,7 @@ pub async fn carry_out(
         MirrorAction::Alter(source) => (define(parts, &mirror, source, false).await?, None),
         MirrorAction::Start(topics) => {
             let matching = matching_source_topics(parts, &mirror, &topics).await?;
-            check_not_stopped(parts, &mirror, &matching)?;
+            check_not_cut_over(parts, &mirror, &matching)?;
             forget_deleted(parts, &mirror, &matching).await?;
             (MirrorChange::Start(topics), Some(matching))
         }
@@ -76,13 +76,13 @@ async fn define(
     is_new: bool,
 ) -> Result<MirrorChange, ApiError> {
     let settings = MirrorSettings::read(&parts.env, &parts.config.load(), mirror, &source).map_err(invalid)?;
-    let SourceView { cluster_id, .. } = look(parts, &settings, Some(&[])).await?;
+    let SourceView { cluster_id, .. } = inspect_source(parts, &settings, Some(&[])).await?;
     Ok(MirrorChange::Define { source, cluster_id, is_new })
 }
 
 /// Fails if any of the topics was already cut over. Such a topic is not copied again, and ACLs and users are not copied
 /// while it exists.
-fn check_not_stopped(parts: &MirrorDependencies, mirror: &str, names: &[String]) -> Result<(), ApiError> {
+fn check_not_cut_over(parts: &MirrorDependencies, mirror: &str, names: &[String]) -> Result<(), ApiError> {
     let image = parts.metadata.image();
     let is_stopped = |name: &&String| {
         let note = image.topics.by_name(name).and_then(|topic| MirroredTopic::of(&image, topic));
@@ -110,7 +110,7 @@ async fn forget_deleted(parts: &MirrorDependencies, mirror: &str, names: &[Strin
 /// Starts a failback: closes for writes the matching topics that the source has taken over from this cluster.
 async fn fail_back(parts: &Arc<MirrorDependencies>, mirror: &str, patterns: &TopicPatterns) -> Result<(), ApiError> {
     let image = parts.metadata.image();
-    let choice = NameSelector::of_topics(patterns).map_err(invalid)?;
+    let choice = NameSelector::of_topics(patterns).map_err(|error| invalid(error.into()))?;
     let definition = MirrorDefinition::of(&image, mirror).unwrap_or_default();
     if definition.state == MirrorState::Stopping {
         return Err(invalid(
@@ -178,8 +178,8 @@ async fn matching_source_topics(
     let definition = MirrorDefinition::of(&parts.metadata.image(), mirror).ok_or_else(unknown)?;
     let settings =
         MirrorSettings::read(&parts.env, &parts.config.load(), mirror, &definition.source).map_err(invalid)?;
-    let choice = NameSelector::of_topics(topics).map_err(invalid)?;
-    let view = look(parts, &settings, None).await?;
+    let choice = NameSelector::of_topics(topics).map_err(|error| invalid(error.into()))?;
+    let view = inspect_source(parts, &settings, None).await?;
     if view.cluster_id != definition.cluster_id {
         return Err(invalid(format!(
             "the source address belongs to cluster {}, but the mirror copies from cluster {}",
@@ -190,7 +190,7 @@ async fn matching_source_topics(
     Ok(topics.map(|(name, _)| name).filter(|name| settings.topics.has(name) && choice.has(name)).collect())
 }
 
-async fn look(
+async fn inspect_source(
     parts: &MirrorDependencies,
     settings: &MirrorSettings,
     topics: Option<&[&str]>,
@@ -211,7 +211,7 @@ fn chosen(parts: &MirrorDependencies, mirror: &str, topics: &TopicPatterns) -> R
     if topics.exclude.is_empty() && (topics.include.is_empty() || topics.include == [".*"]) {
         return Ok(None);
     }
-    let choice = NameSelector::of_topics(topics).map_err(invalid)?;
+    let choice = NameSelector::of_topics(topics).map_err(|error| invalid(error.into()))?;
     let image = parts.metadata.image();
     let names = MirroredTopic::existing(&image, mirror).map(|(topic, _)| topic.name.to_string());
     Ok(Some(names.filter(|name| choice.has(name)).collect()))

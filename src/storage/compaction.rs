@@ -249,7 +249,7 @@ impl CleanerPass {
             let cleaned = self.clean_stored(&header, &batch)?;
             let left = match &cleaned {
                 Cleaned::Unchanged => Some(&batch),
-                Cleaned::Rewritten(anew) => Some(anew),
+                Cleaned::Rewritten(rewritten) => Some(rewritten),
                 Cleaned::Removed => None,
             };
             if let Some(left) = left {
@@ -265,7 +265,7 @@ impl CleanerPass {
             }
             match cleaned {
                 Cleaned::Unchanged => rewrite.unchanged.push((header.base_offset, batch)),
-                Cleaned::Rewritten(anew) => rewrite.changes.push((header.base_offset, Some(anew))),
+                Cleaned::Rewritten(rewritten) => rewrite.changes.push((header.base_offset, Some(rewritten))),
                 Cleaned::Removed => rewrite.changes.push((header.base_offset, None)),
             }
         }
@@ -282,8 +282,8 @@ impl CleanerPass {
         }
         let (header, batch) = self.opened(header, stored)?;
         match (self.clean(&header, &batch).map_err(|error| self.unreadable(&header, &error))?, &self.cipher) {
-            (Cleaned::Rewritten(anew), Some(cipher)) => {
-                cipher.store(&anew).map(Cleaned::Rewritten).map_err(|error| self.unreadable(&header, &error))
+            (Cleaned::Rewritten(rewritten), Some(cipher)) => {
+                cipher.store(&rewritten).map(Cleaned::Rewritten).map_err(|error| self.unreadable(&header, &error))
             }
             (cleaned, _) => Ok(cleaned),
         }

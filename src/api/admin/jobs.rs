@@ -25,7 +25,7 @@ use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 /// The approximate amount of job data that is scanned for one page.
 const PAGE_BYTES: usize = 8 << 20;
 
-pub(super) async fn give(ctx: &Context, job: StartJob) -> Result<u32, ApiError> {
+pub(super) async fn start(ctx: &Context, job: StartJob) -> Result<u32, ApiError> {
     let StartJob { salt, action, topic: name, hashes } = job;
     let erases = matches!(action, JobAction::Erase | JobAction::EraseAndRetire);
     if erases {

@@ -82,7 +82,7 @@ async fn route(ctx: &Context, name: &str, json: &[u8]) -> Result<Vec<u8>, ApiErr
         MembershipRequest::NAME => run(ctx, json, mirrors::membership).await,
         TakeoverRequest::NAME => run(ctx, json, mirrors::takeover).await,
         CredentialsRequest::NAME => run(ctx, json, mirrors::credentials).await,
-        StartJob::NAME => run(ctx, json, jobs::give).await,
+        StartJob::NAME => run(ctx, json, jobs::start).await,
         JobsRequest::NAME => run(ctx, json, jobs::list).await,
         JobPageRequest::NAME => run(ctx, json, jobs::page).await,
         LeaderEndOffsetsRequest::NAME => run(ctx, json, jobs::leader_end_offsets).await,

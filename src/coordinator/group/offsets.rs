@@ -95,7 +95,7 @@ pub struct Offsets {
 
 /// The memory used by an offset, excluding its metadata. The nodes of a map are at least half full.
 pub const OFFSET_BYTES: usize = 2 * size_of::<PartitionOffsets>() + size_of::<OffsetRate>() + 32;
-/// The first node of a map reserves space for eleven entries.
+/// The first node of a map reserves space for eleven entries; one more covers its header.
 const NODE_ENTRIES: usize = 12;
 
 impl Offsets {

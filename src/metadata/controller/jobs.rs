@@ -58,7 +58,7 @@ impl ControllerRequest for ChangeJobs {
 
     fn decide(self, round: &mut Round) -> Self::Answer {
         match self.request {
-            JobRequest::Give(job) => give(round, job, self.now_ms),
+            JobRequest::Give(job) => start_job(round, job, self.now_ms),
             JobRequest::Report { id, node, work } => {
                 let JobWork { records_removed, places, keys_destroyed, is_given_up, root, .. } = work;
                 report(
@@ -87,7 +87,7 @@ pub fn has_bucket(image: &ClusterImage) -> bool {
     image.tier.is_used() || image.tier.owner.other.is_some_and(|generation| generation > 0)
 }
 
-fn give(round: &mut Round, job: NewJob, given_ms: WallMillis) -> Result<u32, ApiError> {
+fn start_job(round: &mut Round, job: NewJob, given_ms: WallMillis) -> Result<u32, ApiError> {
     let NewJob { action, salt, topic, mut hashes, ends } = job;
     let image = round.image();
     let topic = KafkaUuid(topic);

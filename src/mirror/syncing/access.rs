@@ -51,7 +51,7 @@ pub async fn prepare(link: &MirrorLink, local: &KafkaClient) -> Result<(), Strin
     if before.iter().any(|note| note.starts_with(HANDED_OVER)) && is_second_attempt(link) {
         return take_back(link, local, Vec::new()).await;
     }
-    if !has_stopped_all(link) {
+    if !is_fully_cut_over(link) {
         return Ok(());
     }
     let unshared = |note: String| note.strip_prefix(SHARED).unwrap_or(&note).to_owned();
@@ -174,7 +174,7 @@ async fn record_older_denials(link: &MirrorLink) -> Result<(), String> {
 }
 
 /// True once the mirror has cut over at least one topic and is no longer copying any.
-pub fn has_stopped_all(link: &MirrorLink) -> bool {
+pub fn is_fully_cut_over(link: &MirrorLink) -> bool {
     let image = link.parts.metadata.image();
     let mut notes = MirroredTopic::all(&image, &link.name).peekable();
     notes.peek().is_some() && notes.all(|(_, note)| !note.is_closed())
@@ -182,7 +182,7 @@ pub fn has_stopped_all(link: &MirrorLink) -> bool {
 
 pub async fn copy(link: &MirrorLink, local: &KafkaClient) -> Result<(), MirrorNotice> {
     let mut notices = Notices::of(NoticeCategory::Acls);
-    if has_stopped_all(link) {
+    if is_fully_cut_over(link) {
         return notices.publish(link).and(Notices::of(NoticeCategory::Quotas).publish(link));
     }
     copy_acls(link, local, &mut notices).await.unwrap_or_else(|why| notices.fail(None, why));
@@ -228,7 +228,7 @@ async fn copy_acls(link: &MirrorLink, local: &KafkaClient, notices: &mut Notices
     let has = BTreeSet::from_iter(has);
     let mut made = made(link, ACL);
     made.extend(has.iter().filter(|acl| is_of_a_mirror(acl) && was_handed_over(acl)).map(Acl::to_string));
-    let follows = |acl: &&Acl| !is_of_stopped_topics(&acl.pattern, &topics);
+    let follows = |acl: &&Acl| !is_of_cut_over_topics(&acl.pattern, &topics);
     // Deleting a Deny ACL revokes no permission, so a Deny ACL is always copied back.
     let grants = listed.iter().filter(|acl| acl.rule.permission != Permission::Deny);
     let missing = grants.filter(|acl| !has.contains(acl)).map(Acl::to_string).collect();
@@ -354,7 +354,7 @@ async fn copy_quotas(link: &MirrorLink, local: &KafkaClient, notices: &mut Notic
 
 /// True if the pattern matches topics that have been cut over to this cluster, and no topic that is still being copied.
 /// In `topics`, the value is true for a topic that is still being copied.
-fn is_of_stopped_topics(pattern: &ResourcePattern, topics: &BTreeMap<String, bool>) -> bool {
+fn is_of_cut_over_topics(pattern: &ResourcePattern, topics: &BTreeMap<String, bool>) -> bool {
     let is_meant = |(name, _): &(&String, &bool)| match pattern.pattern_type {
         PatternType::Literal => **name == pattern.name,
         PatternType::Prefixed => name.starts_with(&pattern.name),
@@ -396,7 +396,7 @@ mod tests {
         let topics = [("pay", false), ("pay.in", false), ("paz", true)].map(|(name, it)| (name.to_owned(), it)).into();
         let stays = |(pattern_type, name): (PatternType, &str)| {
             let pattern = ResourcePattern { resource_type: ResourceType::Topic, pattern_type, name: name.into() };
-            is_of_stopped_topics(&pattern, &topics)
+            is_of_cut_over_topics(&pattern, &topics)
         };
         assert!([(Literal, "pay"), (Prefixed, "pay")].into_iter().all(stays));
         assert!(![(Literal, "paz"), (Prefixed, "pa"), (Literal, "pa"), (Literal, "*")].into_iter().any(stays));

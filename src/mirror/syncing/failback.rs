@@ -116,7 +116,7 @@ pub async fn finish_abandoned(link: &MirrorLink, local: &KafkaClient) -> Result<
         origins::begin_failback(link, local, takeover(link).await?.copies).await?;
         return record_unfinished(link, &copied, false).await;
     }
-    if abandoned.is_empty() || access::has_stopped_all(link) || access::made(link, REVOKED).contains(REVOKED) {
+    if abandoned.is_empty() || access::is_fully_cut_over(link) || access::made(link, REVOKED).contains(REVOKED) {
         return Ok(());
     }
     access::record_revoked(link, local, &takeover(link).await?.copies).await

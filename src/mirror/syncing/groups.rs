@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
-use super::access::has_stopped_all;
+use super::access::is_fully_cut_over;
 use super::delay_cursors::{HeldCursors, TopicCursors};
 use super::ends::known_ends;
 use super::notices::{NoticeCategory, Notices};
@@ -61,7 +61,7 @@ impl GroupCopier {
             }
         }
         self.report_redeliveries(link, &mut notices).await;
-        if !has_stopped_all(link) {
+        if !is_fully_cut_over(link) {
             copy_settings(link, local, &mut notices).await.unwrap_or_else(|why| notices.fail(None, why));
         }
         link.status.sync.lock().get_or_insert_default().groups = self.groups.len();

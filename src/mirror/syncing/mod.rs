@@ -4,6 +4,7 @@
 //! Invariant: every step may be repeated, interrupted, or run by two brokers at once.
 
 mod access;
+mod cutover;
 mod delay_cursors;
 mod divergence;
 mod ends;
@@ -16,7 +17,6 @@ mod offset_guard;
 mod offset_writer;
 mod origins;
 mod protection;
-mod stop;
 mod topic_settings;
 mod topics;
 mod user_history;
@@ -28,13 +28,13 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 pub use self::access::record_initial_state;
+use self::cutover::{CutoverOffsets, PendingCutover};
 use self::ends::{CatchUpCheckpoints, known_ends, source_ends};
 pub use self::failback::recheck_erasures;
 use self::groups::GroupCopier;
 pub use self::notices::named;
 use self::notices::{NoticeCategory, Notices};
 use self::offset_writer::GroupRound;
-use self::stop::{CutoverOffsets, PendingCutover};
 use self::topics::TopicDiscovery;
 use crate::link::{MirrorLink, SyncStatus};
 use crate::source::SourceView;
@@ -146,7 +146,7 @@ impl MirrorSyncer<'_> {
             if let Err(why) = failback::record_running(link).await {
                 return Some(NoticeCategory::Failback.error(None, why));
             }
-            return stop::force(link, &self.local, &mut self.groups).await.err();
+            return cutover::force(link, &self.local, &mut self.groups).await.err();
         }
         let view = SourceView::of(link, &link.source, None).await;
         let view = match Notices::of(NoticeCategory::Source).publish_result(link, view) {
@@ -181,7 +181,7 @@ impl MirrorSyncer<'_> {
             let _ = self.copy_all(&view, goals, GroupRound::Ordinary).await;
             self.marks.advance(link, &self.local).await;
         }
-        stop::watch(link, &view).await;
+        cutover::watch(link, &view).await;
         waits_for
     }
 
@@ -212,27 +212,27 @@ impl MirrorSyncer<'_> {
     async fn stop_if_drained(&mut self, view: &SourceView, goals: &SyncGoals) -> Result<(), MirrorNotice> {
         let link = self.link;
         self.topics.follow(link, view, &goals.definition).await?;
-        let stopping = stop::partitions(link, false)?;
+        let stopping = cutover::partitions(link, false)?;
         let ends = source_ends(link, &stopping, IsolationLevel::Everything).await?;
         let stable = source_ends(link, &stopping, IsolationLevel::Committed).await?;
         let copied = known_ends(&self.local, &stopping).await;
         self.stop.check(link, CutoverOffsets { ends: &ends, stable: &stable, copied: &copied })?;
-        stop::check_identity(link, &self.local, &copied).await?;
+        cutover::check_identity(link, &self.local, &copied).await?;
         let is_whole = goals.definition.state == MirrorState::Stopping;
         if is_whole {
             // This cutover covers the whole source.
-            stop::watch(link, view).await;
+            cutover::watch(link, view).await;
             self.topics.reset_hidden_search();
         }
         self.copy_all(view, goals, GroupRound::Last).await?;
         // Verify that nothing changed at the source while the rest was copied.
         let view = SourceView::of(link, &link.source, None).await;
         let view = Notices::of(NoticeCategory::Source).publish_result(link, view)?;
-        stop::check_view(link, &view, &stopping, &goals.definition).await?;
+        cutover::check_view(link, &view, &stopping, &goals.definition).await?;
         self.topics.follow(link, &view, &goals.definition).await?;
-        let again = source_ends(link, &stop::partitions(link, false)?, IsolationLevel::Everything).await?;
+        let again = source_ends(link, &cutover::partitions(link, false)?, IsolationLevel::Everything).await?;
         self.stop.check(link, CutoverOffsets { ends: &again, stable: &stable, copied: &copied })?;
         self.groups.check_no_new_commits(link, &self.local).await?;
-        stop::promote(link, &again, false).await
+        cutover::promote(link, &again, false).await
     }
 }

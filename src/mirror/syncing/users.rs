@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::access::{HANDED_OVER, USER, has_stopped_all, made, note, retain_revoked, user_note};
+use super::access::{HANDED_OVER, USER, is_fully_cut_over, made, note, retain_revoked, user_note};
 use super::notices::{NoticeCategory, Notices, named};
 use super::user_history::{OUTDATED, SALTS, SeenSalts, UserRevocation, outdated_note};
 use crate::link::MirrorLink;
@@ -66,7 +66,7 @@ impl UserCopier {
             return Ok(());
         }
         let mut notices = Notices::of(NoticeCategory::Users);
-        let Some(choice) = link.settings.users.as_ref().filter(|_| !has_stopped_all(link)) else {
+        let Some(choice) = link.settings.users.as_ref().filter(|_| !is_fully_cut_over(link)) else {
             return notices.publish(link);
         };
         let copied = match SourceUsers::of(link).await {

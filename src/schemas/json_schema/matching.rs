@@ -36,7 +36,7 @@ pub(super) fn has_full_matching(
     let mut left_over = Vec::new();
     for (one, member) in few.iter().enumerate() {
         match twins.remove(&member.fingerprint) {
-            Some(twin) if matching.fits(one, twin)? => matching.give(twin, one),
+            Some(twin) if matching.fits(one, twin)? => matching.assign(twin, one),
             _ => left_over.push(one),
         }
     }
@@ -57,9 +57,9 @@ impl JsonMatching<'_, '_> {
         let mut queue = VecDeque::from([first]);
         while let Some(mut one) = queue.pop_front() {
             if let Some(partner) = self.free_partner(one)? {
-                self.give(partner, one);
+                self.assign(partner, one);
                 while let Some(&(left, taker)) = claims.get(&one) {
-                    self.give(left, taker);
+                    self.assign(left, taker);
                     one = taker;
                 }
                 return Ok(true);
@@ -87,7 +87,7 @@ impl JsonMatching<'_, '_> {
         Ok(None)
     }
 
-    fn give(&mut self, partner: usize, one: usize) {
+    fn assign(&mut self, partner: usize, one: usize) {
         self.owners[partner] = Some(one);
         self.free.remove(&partner);
     }

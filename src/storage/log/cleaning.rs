@@ -73,7 +73,7 @@ impl PartitionLog {
             let range = (keys::batch(self.number, base), keys::batch(self.number, old.next_offset));
             write.delete_range(Family::Batches, range);
             self.is_erased = false;
-            let changed = rewrite.changes.into_iter().filter_map(|(base, anew)| Some((base, anew?)));
+            let changed = rewrite.changes.into_iter().filter_map(|(base, batch)| Some((base, batch?)));
             for (base, batch) in changed.chain(rewrite.unchanged) {
                 write.put_checked(keys::batch(self.number, base), batch);
             }

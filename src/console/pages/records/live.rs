@@ -74,7 +74,7 @@ pub(super) async fn show(visit: PageContext) -> PageOutcome {
         });
         return Ok(PageResponse::Updates(looks.flatten().boxed()));
     }
-    let (selection, rows, scan) = view.look().await?;
+    let (selection, rows, scan) = view.poll().await?;
     let updates = visit.here().with("after", selection.places(&selection.ranges, |range| range.end));
     let body = html! {
         div #gaps .stack { (view.gaps) }
@@ -105,7 +105,7 @@ impl LiveTail {
         let mut updates = Vec::new();
         let gaps_before = self.gaps.clone();
         let mut goes_on = self.client.env().now() - self.began < FOLLOW_TIME_MAX;
-        match self.look().await {
+        match self.poll().await {
             Ok((selection, rows, scan)) => {
                 let left = scan.windows.left();
                 let columns = &scan.matcher.columns;
@@ -136,7 +136,7 @@ impl LiveTail {
 
     /// Polls for the newest records since the last poll. Also returns the scan, which knows the offsets that it
     /// skipped.
-    async fn look(&mut self) -> Result<(RecordSelection, Vec<RecordRow>, RecordScan<RecordRow>), PageFailure> {
+    async fn poll(&mut self) -> Result<(RecordSelection, Vec<RecordRow>, RecordScan<RecordRow>), PageFailure> {
         let visit = &self.visit;
         let topic = &*self.visit.parameters[0];
         let count = partition_count(&self.client, topic).await?;

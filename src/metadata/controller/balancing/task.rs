@@ -41,7 +41,7 @@ pub async fn run(tasks: ControllerTasks) {
         let mut balancer = ReplicaBalancer { tasks: &tasks, queue: None, paused: None, last_move: now, last_end: now };
         while *active.borrow() == epoch {
             let image = images.borrow_and_update().clone();
-            if let Err(refused) = balancer.look(&image).await {
+            if let Err(refused) = balancer.run_pass(&image).await {
                 tracing::debug!(%refused, "replica balancing failed, retrying");
             }
             // A check may iterate over all partitions.
@@ -74,7 +74,7 @@ struct ReplicaBalancer<'a> {
 }
 
 impl ReplicaBalancer<'_> {
-    async fn look(&mut self, image: &Arc<ClusterImage>) -> Result<(), ApiError> {
+    async fn run_pass(&mut self, image: &Arc<ClusterImage>) -> Result<(), ApiError> {
         let tasks = self.tasks;
         let now = self.tasks.env().now();
         let has_returned = tasks.balancer.seen.lock().liveness.observe(image, now);
