@@ -4,7 +4,7 @@
 
 use std::sync::OnceLock;
 
-/// The version of Ottla, such as `0.2.0`.
+/// The version of Ottla, such as `0.3.0`.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The name of Ottla's feature level among Kafka's (KIP-584).
@@ -43,7 +43,7 @@ pub fn commit() -> &'static str {
     COMMIT.get().copied().unwrap_or("unknown")
 }
 
-/// The version and the commit, as `ottla --version` prints them: `0.2.0 (1a2b3c4d)`.
+/// The version and the commit, as `ottla --version` prints them: `0.3.0 (1a2b3c4d)`.
 pub fn with_commit() -> String {
     format!("{VERSION} ({})", commit())
 }
