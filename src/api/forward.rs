@@ -104,14 +104,14 @@ pub async fn forward_part<Q: Request>(
     let head = WireRequestHeader { api_key: Q::KEY, version, ..ctx.request.clone() };
     let mut frame = BytesMut::new();
     header::put_request(&mut frame, &head);
-    frame.extend_from_slice(&ottla_peer::encode(version, request).map_err(failed)?);
+    frame.extend_from_slice(&ottla_peer::encode(version, request).map_err(|error| failed(error.into()))?);
     let part = Context { request: head, ..ctx.clone() };
     match forward(&part, frame.freeze()).await {
         ForwardOutcome::Answered(response) => {
             let reply = response.without_size();
             let parsed = header::parse_response(&reply, Q::KEY, version);
             let (_, body) = parsed.map_err(|malformed| failed(malformed.to_string()))?;
-            ottla_peer::decode::<Q>(version, body).map(Some).map_err(failed)
+            ottla_peer::decode::<Q>(version, body).map(Some).map_err(|error| failed(error.into()))
         }
         ForwardOutcome::NotTaken => Ok(None),
         ForwardOutcome::Lost => Err(ErrorCode::RequestTimedOut.into()),

@@ -51,7 +51,9 @@ pub use duplex::Duplex;
 pub use names::canonical_host_name;
 pub use progress::{STALL_TIMEOUT, StalledTask, SupervisedProgress, stalled_tasks};
 pub use sender_threads::SenderThreads;
-pub use supervision::{PanicRecord, critical_failure, record_panic, recorded_panics, run_critical, spawn_critical};
+pub use supervision::{
+    PanicRecord, TaskPanic, critical_failure, record_panic, recorded_panics, run_critical, spawn_critical,
+};
 pub use timer::ReusedTimer;
 
 thread_local! {

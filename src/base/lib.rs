@@ -22,6 +22,7 @@ pub mod ids;
 pub mod legacy;
 pub mod log_queue;
 pub mod memory;
+mod message_error;
 pub mod meta_store;
 pub mod pacing;
 pub mod phrases;

@@ -108,7 +108,7 @@ impl ApplyArgs {
         with_schema_stack(|| {
             let mut seed = match Seed::read(&self.directory, read_text) {
                 Ok(seed) => seed,
-                Err(why) => return refuse(&printable(&why), 2),
+                Err(why) => return refuse(&printable(&why.0), 2),
             };
             self.skip.iter().for_each(|kind| seed.skip(*kind));
             if seed.is_empty() {

@@ -184,6 +184,6 @@ impl Restore {
             with_progress("verify", measure, || ottla_offline::verify_backup(backup, &read_bytes))?;
         }
         let measure = || (ottla_offline::stored_bytes(directories), total_bytes);
-        with_progress("restore", measure, || ottla_offline::restore_unverified(backup, directories))
+        Ok(with_progress("restore", measure, || ottla_offline::restore_unverified(backup, directories))?)
     }
 }

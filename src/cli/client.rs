@@ -180,8 +180,9 @@ impl ClientProperties {
         });
         let variable =
             |name: &str| environment().into_iter().find(|(key, it)| key == name && !it.is_empty()).map(|(_, it)| it);
-        let connector =
-            |(settings, values)| with_iam_login(ottla_client::connector(env, &settings)?, &values, &variable, false);
+        let connector = |(settings, values)| {
+            Ok(with_iam_login(ottla_client::connector(env, &settings)?, &values, &variable, false)?)
+        };
         settings.and_then(connector).map_err(|why| self.with_location(&why))
     }
 
@@ -278,7 +279,7 @@ pub(super) async fn connect_to_controller(
 ) -> Result<(KafkaClient, String), String> {
     let connector = ClientProperties::read(file, &[])?.connector(env)?;
     let bootstrap = addresses(bootstrap).map_err(|why| format!("--bootstrap-controller {why}"))?;
-    Entry::find(&connector, &bootstrap, KAFKA_TOOL_TIMEOUT).await?.controller(&connector, id).await
+    Ok(Entry::find(&connector, &bootstrap, KAFKA_TOOL_TIMEOUT).await?.controller(&connector, id).await?)
 }
 
 /// Like [`connect_with`], but for one of Ottla's own commands that connects to two clusters. Without `bootstrap`, the

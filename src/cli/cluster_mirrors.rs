@@ -234,7 +234,7 @@ impl ClusterMirrorsArgs {
         self.action.apply_subcommand();
         self.mirror = self.mirror.take().or(self.name.take());
         let patterns = TopicPatterns { include: self.topics.clone(), exclude: self.exclude.clone() };
-        let choice = match self.check_flags().and_then(|()| MirrorTopicFilter::new(patterns)) {
+        let choice = match self.check_flags().and_then(|()| Ok(MirrorTopicFilter::new(patterns)?)) {
             Ok(choice) => choice,
             Err(why) => return refuse(&why, 2),
         };

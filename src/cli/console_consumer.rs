@@ -189,7 +189,7 @@ impl ConsoleConsumerArgs {
             _ => {}
         }
         print_error(&format!("Processed a total of {} messages", consumption.printed()));
-        let code = end.map_or_else(|why| report_error(&why), |_| ExitCode::SUCCESS);
+        let code = end.map_or_else(|why| report_error(&why.0), |_| ExitCode::SUCCESS);
         Ok(signal.unwrap_or(code))
     }
 

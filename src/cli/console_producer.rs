@@ -146,7 +146,7 @@ impl ConsoleProducerArgs {
         let stop = StopRequest::default();
         let produced = produce_lines(env, &mut producer, LinePipeline { format, encoder, checks: None }, input, &stop);
         let (produced, signal) = until_signal(env, signals, &stop, produced).await;
-        let code = produced.map_or_else(|why| report_error(&why), |()| ExitCode::SUCCESS);
+        let code = produced.map_or_else(|why| report_error(&why.0), |()| ExitCode::SUCCESS);
         Ok(signal.unwrap_or(code))
     }
 }

@@ -271,7 +271,7 @@ impl ConsumeArgs {
         Ok(match outcome {
             (Ok(ConsumeEnd::Stopped), Some(signal)) if has_end => signal,
             (Ok(_), _) => ExitCode::SUCCESS,
-            (Err(why), _) => report_error(&why),
+            (Err(why), _) => report_error(&why.0),
         })
     }
 
@@ -331,7 +331,7 @@ impl RecordOutputArgs {
 
 /// Validates a condition and returns its text. It is parsed later, because a relative time needs the clock.
 fn condition(text: &str) -> Result<String, String> {
-    RecordCondition::parse(text, 0).map(|_| text.to_owned())
+    Ok(RecordCondition::parse(text, 0).map(|_| text.to_owned())?)
 }
 
 fn column(text: &str) -> Result<String, &'static str> {

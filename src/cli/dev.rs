@@ -190,7 +190,7 @@ async fn load(client: KafkaClient, seed: &Seed, addresses: &DevAddresses) -> Res
         report: print_error,
         warn,
     };
-    load_seed(seed, &target).await
+    Ok(load_seed(seed, &target).await?)
 }
 
 async fn prepare_demo(client: &KafkaClient, addresses: &DevAddresses) -> Result<DemoShop, String> {

@@ -67,7 +67,7 @@ impl Doctor {
             None => properties.bootstrap(of_flag)?.swap_remove(0),
         };
         let connector = properties.connector(env).map_err(|why| format!("doctor: {why}"))?;
-        doctor::probe(&connector, &Target { address, may_write: self.write }).await
+        Ok(doctor::probe(&connector, &Target { address, may_write: self.write }).await?)
     }
 }
 

@@ -131,7 +131,7 @@ impl FaultArgs {
             let response = send_json(&env, &WebAccess { timeout: TIMEOUT, ..WebAccess::default() }, &request).await;
             let read = |(status, body): (u16, _)| match serde_json::from_slice::<Value>(AsRef::as_ref(&body)) {
                 Ok(response) if status != 404 => Ok((status, response)),
-                _ => Err(format!("unexpected response with HTTP status {status}")),
+                _ => Err(format!("unexpected response with HTTP status {status}").into()),
             };
             match response.and_then(read) {
                 Ok((200, response)) if self.json => print_json(&response),

@@ -14,6 +14,7 @@ use super::{print_error, print_line};
 use ottla_base::env::Env;
 use ottla_base::ids::BrokerId;
 use ottla_client::{Destination, KafkaClient};
+use ottla_tools::ToolError;
 use ottla_tools::kafka_tools::{PartitionRule, QuorumReport, describe_features, describe_log_dirs, list_offsets};
 
 /// The names of the special timestamps -1, -2 and so on. The last one requires ListOffsets version 11, which the client
@@ -177,7 +178,7 @@ impl KafkaGetOffsetsArgs {
         })
     }
 
-    fn rules(&self) -> Result<Vec<PartitionRule>, String> {
+    fn rules(&self) -> Result<Vec<PartitionRule>, ToolError> {
         match &self.topic_partitions {
             Some(rules) => rules.trim_end_matches(',').split(',').map(PartitionRule::parse).collect(),
             None => {

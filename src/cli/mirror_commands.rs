@@ -40,17 +40,17 @@ pub(super) struct MirrorInvocation<'a> {
 
 impl MirrorInvocation<'_> {
     pub(super) async fn create(&self, source: MirrorSource) -> Result<(), String> {
-        self.give(MirrorAction::Create(source)).await?;
+        self.send_action(MirrorAction::Create(source)).await?;
         self.done(format!("Created mirror {}; its source is reachable. Use --start to begin mirroring", self.name), &[])
     }
 
     pub(super) async fn alter(&self, source: MirrorSource) -> Result<(), String> {
-        self.give(MirrorAction::Alter(source)).await?;
+        self.send_action(MirrorAction::Alter(source)).await?;
         self.done(format!("Updated mirror {}; its source is reachable", self.name), &[])
     }
 
     pub(super) async fn start(&self, timeout: Duration) -> Result<(), String> {
-        let topics = BTreeSet::from_iter(self.give(MirrorAction::Start(self.choice.patterns.clone())).await?);
+        let topics = BTreeSet::from_iter(self.send_action(MirrorAction::Start(self.choice.patterns.clone())).await?);
         self.report_start(&topics, timeout).await
     }
 
@@ -108,7 +108,7 @@ impl MirrorInvocation<'_> {
     }
 
     pub(super) async fn delete(&self) -> Result<(), String> {
-        let all = mirrors::look(self.client).await?.mirrors;
+        let all = mirrors::fetch_status(self.client).await?.mirrors;
         let Some(mirror) = all.iter().find(|mirror| mirror.name == self.name) else {
             return self.done(format!("Mirror {:?} does not exist, so nothing was changed", self.name), &[]);
         };
@@ -145,7 +145,7 @@ impl MirrorInvocation<'_> {
         if force {
             words::losses(&before).iter().for_each(|loss| self.say(loss));
         }
-        let topics = self.give(MirrorAction::Stop { topics: self.choice.patterns.clone(), force }).await?;
+        let topics = self.send_action(MirrorAction::Stop { topics: self.choice.patterns.clone(), force }).await?;
         // If the command was sent twice, the response omits the topics that the first request already cut over.
         let topics = topics.into_iter().chain(unstopped(&before)).collect();
         let earlier = before.topics.iter().filter(|topic| topic.state == MirrorState::Stopped);
@@ -209,7 +209,7 @@ impl MirrorInvocation<'_> {
 
     async fn set_state(&self, action: MirrorAction, state: MirrorState) -> Result<(), String> {
         let before = self.find().await?;
-        let topics = self.give(action).await?;
+        let topics = self.send_action(action).await?;
         // A cutover may have completed since the mirror's state was first queried.
         match before.topics.len().saturating_sub(topics.len()) {
             0 => {}
@@ -224,11 +224,11 @@ impl MirrorInvocation<'_> {
     }
 
     pub(super) async fn find(&self) -> Result<MirrorDetails, String> {
-        mirrors::find(mirrors::look(self.client).await?.mirrors, self.name, self.choice)
+        Ok(mirrors::find(mirrors::fetch_status(self.client).await?.mirrors, self.name, self.choice)?)
     }
 
-    pub(super) async fn give(&self, action: MirrorAction) -> Result<Vec<String>, String> {
-        mirrors::give(self.client, self.name, action).await
+    pub(super) async fn send_action(&self, action: MirrorAction) -> Result<Vec<String>, String> {
+        Ok(mirrors::send_action(self.client, self.name, action).await?)
     }
 
     /// Prints the findings of one kind, and returns their number.

@@ -21,7 +21,7 @@ const GOES_ON: &str = "The failback is unfinished, so the topics stay read-only.
 
 impl MirrorInvocation<'_> {
     pub(super) async fn fail_back(&self, file: Option<&Path>, timeout: Duration) -> Result<(), String> {
-        let topics = BTreeSet::from_iter(self.give(MirrorAction::FailBack(self.choice.patterns.clone())).await?);
+        let topics = BTreeSet::from_iter(self.send_action(MirrorAction::FailBack(self.choice.patterns.clone())).await?);
         let env = self.client.env();
         let chosen = (self.name, &topics);
         let mut reason = String::new();
@@ -35,7 +35,7 @@ impl MirrorInvocation<'_> {
         let diverged = diverged.ok_or_else(|| late(&reason))??;
         Box::pin(self.save(&diverged, file)).await.map_err(|why| format!("{why}.\n{GOES_ON}."))?;
         let saved = BTreeSet::from_iter(diverged.into_keys().map(|name| name.topic));
-        let dropped = self.give(MirrorAction::DropDiverged(Vec::from_iter(saved))).await;
+        let dropped = self.send_action(MirrorAction::DropDiverged(Vec::from_iter(saved))).await;
         dropped.map_err(|why| format!("{}.\n{GOES_ON}.", why.trim_end_matches('.')))?;
         let truncated = env.timeout(timeout, Box::pin(await_truncated(self.client, chosen, &mut reason))).await;
         truncated.ok_or_else(|| late(&reason))??;

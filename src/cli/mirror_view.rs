@@ -28,7 +28,7 @@ pub(super) enum MirrorDetail {
 }
 
 pub(super) async fn list(client: &KafkaClient, selection: MirrorSelection<'_>, json: bool) -> Result<(), String> {
-    let all = look(client, selection).await?;
+    let all = fetch_status(client, selection).await?;
     let row = |it: &MirrorDetails| {
         vec![it.name.clone(), it.bootstrap_servers.clone(), it.source_cluster_id.clone(), words::states(it)]
     };
@@ -47,7 +47,7 @@ pub(super) async fn describe(
     detail: MirrorDetail,
     json: bool,
 ) -> Result<(), String> {
-    let mut all = look(client, selection).await?;
+    let mut all = fetch_status(client, selection).await?;
     for mirror in all.mirrors.iter_mut().filter(|_| detail == MirrorDetail::Failed) {
         mirror.topics.iter_mut().for_each(|topic| topic.partitions.retain(|partition| partition.failure.is_some()));
         mirror.topics.retain(|topic| !topic.partitions.is_empty());
@@ -84,8 +84,8 @@ pub(super) async fn describe(
     if alarms.is_empty() { Ok(()) } else { Err(alarms.join("\n")) }
 }
 
-async fn look(client: &KafkaClient, selection: MirrorSelection<'_>) -> Result<ClusterMirrors, String> {
-    let mut all = mirrors::look(client).await?;
+async fn fetch_status(client: &KafkaClient, selection: MirrorSelection<'_>) -> Result<ClusterMirrors, String> {
+    let mut all = mirrors::fetch_status(client).await?;
     warn_unresponsive(&all.silent);
     if let Some(name) = selection.name {
         all.mirrors = vec![mirrors::find(all.mirrors, name, selection.choice)?];

@@ -186,7 +186,7 @@ impl ProduceArgs {
         let stop = StopRequest::default();
         let produced = watching_stalls(&client, &stop, produce_lines(env, &mut producer, handling, input, &stop));
         if let (Err(why), signal) = until_signal(env, signals, &stop, produced).await {
-            let failed = report_error(&why);
+            let failed = report_error(&why.0);
             return Ok(signal.unwrap_or(failed));
         }
         print_error(&format!("Stored {} in {}.", counted(producer.stored(), "record"), self.topic.name()));

@@ -62,7 +62,7 @@ impl ProofRequest<'_> {
             let tier = ottla_offline::prove_tier(env, &claim, &config, [&done, &total]).await?;
             let old_versions = match ottla_offline::tier_keeps_versions(env, &claim, &config).await {
                 Ok(keeps_versions) => keeps_versions.then(|| OLD_VERSIONS.to_owned()),
-                Err(why) => Some(format!("{}. {UNKNOWN_VERSIONS}", printable(&why))),
+                Err(why) => Some(format!("{}. {UNKNOWN_VERSIONS}", printable(&why.0))),
             };
             Ok::<_, String>(ErasureSearchResults { disks, tier, old_versions })
         };

@@ -93,7 +93,7 @@ impl Redrive {
                 if self.json { print_json(&self.report_json(&report)) } else { print_line(&report) }
             }
             match ended {
-                Err(why) => refuse(&format!("redrive: {}", printable(&why)), 1),
+                Err(why) => refuse(&format!("redrive: {}", printable(&why.0)), 1),
                 Ok(()) => ExitCode::from(u8::from(report.refused() > 0)),
             }
         })

@@ -107,7 +107,8 @@ impl RestoreClusterArgs {
         let choices =
             ClusterRestoreOptions { cluster_id, brokers, generation, skipped, is_dry_run: self.dry_run || self.list };
         if self.list {
-            return runtime.block_on(list_restore_points(env, transfer, &choices)).map(|it| self.print_points(&it));
+            self.print_points(&runtime.block_on(list_restore_points(env, transfer, &choices))?);
+            return Ok(());
         }
         let restore = match &self.restore_point {
             Some(name) => runtime.block_on(examine_restore_point(env, transfer, &choices, name))?,

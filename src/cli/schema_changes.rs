@@ -107,7 +107,9 @@ pub(super) async fn with_imports(
         let names = import_names(text);
         Vec::from_iter(references.iter().filter(|reference| names.contains(&reference.name.as_str())).cloned())
     };
-    for ImportedProto { name, file, text } in find_imports(file, &draft.text, &known, read_text)? {
+    for ImportedProto { name, file, text } in
+        find_imports(file, &draft.text, &known, read_text).map_err(String::from)?
+    {
         let import = SchemaDraft { references: imported_by(&text, &references), text, ..draft };
         let blame = |SchemasFailure(code, why)| SchemasFailure(code, format!("import {}: {why}", file.display()));
         let found = match registry.look_up(&name, &import).await {

@@ -69,7 +69,7 @@ async fn run(
     let (take_over, signal) = signals.prepare();
     let server = match start_with_callback(env.clone(), start, &take_over).await {
         Ok(server) => server,
-        Err(reason) => return (Err(reason), AfterStop::Exit),
+        Err(reason) => return (Err(reason.into()), AfterStop::Exit),
     };
     let services = server.services().clone();
     let mut signal = pin!(signal);

@@ -19,6 +19,7 @@ use super::{print_error, refuse};
 use ottla_base::env::Env;
 use ottla_base::phrases::printable;
 use ottla_records::Codec;
+use ottla_tools::ToolError;
 use ottla_tools::records::StopRequest;
 
 /// How long a command may take to exit after a signal.
@@ -45,8 +46,8 @@ pub(super) async fn until_signal<T>(
     env: &Env,
     signals: &Signals,
     stop: &StopRequest,
-    work: impl Future<Output = Result<T, String>>,
-) -> (Result<T, String>, Option<ExitCode>) {
+    work: impl Future<Output = Result<T, ToolError>>,
+) -> (Result<T, ToolError>, Option<ExitCode>) {
     let mut work = pin!(work);
     let signal = tokio::select! {
         biased;

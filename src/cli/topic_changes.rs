@@ -348,7 +348,7 @@ impl TopicChange<'_> {
 
 /// Validates a position and returns its text. It is parsed later, because its meaning depends on the current time.
 fn position_text(text: &str) -> Result<String, String> {
-    LogPosition::parse(text, 0).map(|_| text.to_owned())
+    Ok(LogPosition::parse(text, 0).map(|_| text.to_owned())?)
 }
 
 fn failure(verb: &str, topic: &str, error: ClientError) -> String {

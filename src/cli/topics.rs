@@ -242,7 +242,7 @@ pub(super) struct ApiVersionsArgs {
 
 impl ApiVersionsArgs {
     pub(super) fn run(&self) -> ExitCode {
-        print_response(&self.client, Duration::ZERO, async |connector, entry| api_versions(connector, entry).await)
+        print_response(&self.client, Duration::ZERO, async |connector, entry| Ok(api_versions(connector, entry).await?))
     }
 }
 

@@ -188,7 +188,7 @@ impl Encodable {
 }
 
 fn encode<Q: Request>(version: i16, request: &Q) -> Result<EncodedRequest, ClientError> {
-    let body = ottla_peer::encode(version, request).map_err(ClientError::Invalid)?;
+    let body = ottla_peer::encode(version, request).map_err(|error| ClientError::Invalid(error.into()))?;
     check_strings(EncodedRequest { api_key: Q::KEY, version, body })
 }
 

@@ -12,6 +12,11 @@ use super::providers::{ExternalReaders, Providers};
 use super::table::{BrokerSettings, broker_row};
 use super::value::trim;
 
+ottla_base::message_error! {
+    /// Why a client's security settings are invalid or cannot be read.
+    pub struct InvalidClientSetting;
+}
+
 /// How a client connects and authenticates.
 #[derive(Clone, Debug)]
 pub struct ClientSettings {
@@ -65,8 +70,8 @@ pub fn security_values(
     text: &str,
     environment: &[(String, String)],
     machine: ExternalReaders,
-) -> Result<BTreeMap<String, String>, String> {
-    resolve(text, environment, machine, is_security_key)
+) -> Result<BTreeMap<String, String>, InvalidClientSetting> {
+    Ok(resolve(text, environment, machine, is_security_key)?)
 }
 
 /// The settings of a file that are `wanted`.

@@ -8,6 +8,11 @@ use std::str::Chars;
 
 use fancy_regex::{Regex, RegexBuilder};
 
+ottla_base::message_error! {
+    /// Why a regular expression in Java's syntax was rejected.
+    pub struct InvalidPattern;
+}
+
 /// A compiled Java regular expression.
 #[derive(Clone, Debug)]
 pub struct JavaPattern {
@@ -92,15 +97,15 @@ pub fn java_replace_first(pattern: &JavaPattern, text: &str, replacement: &[Repl
 
 /// Like [`JavaPattern::new`], but limits each automaton and cache to `bytes`. A match that backtracks more than any
 /// pattern for names should need returns no result.
-pub fn java_pattern_within(pattern: &str, bytes: usize) -> Result<JavaPattern, String> {
-    JavaPattern::compile(pattern, &|text| {
+pub fn java_pattern_within(pattern: &str, bytes: usize) -> Result<JavaPattern, InvalidPattern> {
+    Ok(JavaPattern::compile(pattern, &|text| {
         let built = RegexBuilder::new(text)
             .backtrack_limit(100_000)
             .delegate_size_limit(bytes)
             .delegate_dfa_size_limit(bytes)
             .build();
         built.map_err(|why| why.to_string())
-    })
+    })?)
 }
 
 const WORD: &str = "a-zA-Z0-9_";

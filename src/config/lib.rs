@@ -66,15 +66,15 @@ mod unknown;
 mod value;
 
 pub use bitnami::InitialScramUser;
-pub use client::security_values;
 pub use client::{ClientSettings, security_settings};
+pub use client::{InvalidClientSetting, security_values};
 pub use describe::{DescribedSetting, Synonym};
 pub use dynamic::DynamicScope;
 pub use encoding::decode;
 pub use env_vars::cluster_id;
 pub use groups::OffsetReset;
 pub use java_options::{JavaOptions, Proxy, file_of_url, security_variables};
-pub use java_pattern::{JavaPattern, Replacement, java_pattern_within, java_replace_first};
+pub use java_pattern::{InvalidPattern, JavaPattern, Replacement, java_pattern_within, java_replace_first};
 pub use layers::{Config, ConfigError, LoadedConfig, SettingSource, Sources, later_settings};
 pub use listeners::{ListenerSetting, SecurityProtocol};
 pub use manual::configuration_markdown;

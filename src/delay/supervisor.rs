@@ -126,7 +126,7 @@ impl DelaySupervisor {
             batch_bytes_max: (limit_bytes / 2).min(BATCH_BYTES_MAX),
             budget_bytes: 0,
             step_pause: Duration::ZERO,
-            obstacle: check_target(image, &config, &topic.name, &own).err(),
+            obstacle: check_target(image, &config, &topic.name, &own).err().map(String::from),
             warning: partition_mismatch(image, (&topic.name, topic.partitions.len()), &delay.target),
             delay_ms: delay.delay_ms,
             is_paused: delay.is_paused,

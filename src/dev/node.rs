@@ -154,7 +154,7 @@ async fn serve(
         links.disk.lock().attach(services);
     };
     let started = match links.is_persistent {
-        true => start_durable(env.clone(), start, &link, given_up).await,
+        true => start_durable(env.clone(), start, &link, given_up).await.map_err(String::from),
         false => Server::start_throwaway(env.clone(), start, &link, given_up).await,
     };
     let server = match started {

@@ -15,6 +15,11 @@ use ottla_image::settings::{ResourceKind, SettingMap};
 const CHAIN_MAX: usize = 16;
 const DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
 
+ottla_base::message_error! {
+    /// Why a topic cannot be the target of a delay topic.
+    pub struct InvalidDelayTarget;
+}
+
 /// Returns `target`, followed by the topics that its records are delivered to in turn. The list is finite even if they
 /// form a cycle.
 pub fn delay_chain(image: &ClusterImage, target: &str) -> Vec<String> {
@@ -23,12 +28,17 @@ pub fn delay_chain(image: &ClusterImage, target: &str) -> Vec<String> {
 }
 
 /// Checks the target of the topic `name`, which has or will have the settings `own`. The target need not exist.
-pub fn check_target(image: &ClusterImage, config: &Config, name: &str, own: &SettingMap) -> Result<(), String> {
+pub fn check_target(
+    image: &ClusterImage,
+    config: &Config,
+    name: &str,
+    own: &SettingMap,
+) -> Result<(), InvalidDelayTarget> {
     match delay_target(own) {
         Some(target) if config.is_own_topic(target) || config.is_own_topic(name) => {
-            Err(format!("{DELAY_TARGET} cannot be used with an internal topic"))
+            Err(format!("{DELAY_TARGET} cannot be used with an internal topic").into())
         }
-        _ => check_route(image, name, own),
+        _ => Ok(check_route(image, name, own)?),
     }
 }
 

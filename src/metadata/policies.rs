@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 
 use ottla_base::error::{ApiError, ErrorCode};
-use ottla_config::topic_policies::{TOPIC_POLICIES, TopicPolicies, TopicPolicyInput};
+use ottla_config::topic_policies::{InvalidPolicy, TOPIC_POLICIES, TopicPolicies, TopicPolicyInput};
 use ottla_config::{Config, Sources};
 use ottla_image::ClusterImage;
 use ottla_image::settings::{ResourceKind, SettingMap};
@@ -30,7 +30,7 @@ pub struct ActivePolicies {
     /// The dynamic settings of the cluster and of this node, which the other fields are derived from.
     dynamic: [Arc<SettingMap>; 2],
     config: Config,
-    policies: Result<TopicPolicies, String>,
+    policies: Result<TopicPolicies, InvalidPolicy>,
 }
 
 impl PolicyCache {

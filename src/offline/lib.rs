@@ -17,6 +17,7 @@ mod cluster_restore;
 mod credentials;
 mod directory;
 mod dump;
+mod error;
 pub mod features;
 mod format;
 mod kafka;
@@ -32,6 +33,7 @@ pub use cluster_restore::{
 };
 pub use directory::{is_encrypted, key_settings};
 pub use dump::{DumpRequest, dump, dump_with_keys};
+pub use error::OfflineError;
 pub use format::{FormatRequest, Quorum, format, format_with_keys, info};
 pub use kafka::{Transfer, TransferProgress, TransferReport, export, export_with_keys, import};
 pub use ottla_storage::retention::{Chunk, RetentionSettings, forecast};

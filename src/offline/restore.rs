@@ -11,6 +11,7 @@ use std::sync::atomic::AtomicU64;
 
 use super::directory::{IGNORED_ENTRIES, directories, remove};
 use super::verify::verify_unlocked;
+use crate::error::OfflineError;
 use ottla_storage::backups::{self, Manifest};
 use ottla_storage::dirs::RESTORED;
 use ottla_storage::findings::Severity;
@@ -23,16 +24,16 @@ const IDENTITY: &str = "meta.properties";
 pub fn restore(folder: &Path, targets: &[PathBuf]) -> Result<Manifest, String> {
     check_restore(folder, targets)?;
     verify_backup(folder, &AtomicU64::default())?;
-    restore_unverified(folder, targets)
+    Ok(restore_unverified(folder, targets)?)
 }
 
 /// Checks that the backup has all its files, and that it can be restored to `targets`.
-pub fn check_restore(folder: &Path, targets: &[PathBuf]) -> Result<Manifest, String> {
+pub fn check_restore(folder: &Path, targets: &[PathBuf]) -> Result<Manifest, OfflineError> {
     let shown = folder.display();
     let manifest = Manifest::read(folder)?;
     let manifest = manifest.ok_or_else(|| format!("{shown}: not a backup ({} is missing)", backups::MANIFEST))?;
     if let Some(missing) = manifest.missing(folder) {
-        return Err(format!("{shown}: the backup is incomplete: {missing}"));
+        return Err(format!("{shown}: the backup is incomplete: {missing}").into());
     }
     if manifest.directories.len() != targets.len() {
         let wanted: Vec<String> = manifest.directories.iter().map(|path| path.display().to_string()).collect();
@@ -42,7 +43,8 @@ pub fn check_restore(folder: &Path, targets: &[PathBuf]) -> Result<Manifest, Str
             "the backup contains {held} data directories ({}), but you specified {given}. Specify one target directory \
              for each directory in the backup",
             wanted.join(", ")
-        ));
+        )
+        .into());
     }
     for (source, target) in manifest.folders(folder).zip(targets) {
         report_orphans(&source, target).map_err(|error| failed(target, error))?;
@@ -51,7 +53,7 @@ pub fn check_restore(folder: &Path, targets: &[PathBuf]) -> Result<Manifest, Str
 }
 
 /// Fails if the backup is damaged; no keys are needed. Adds to `read_bytes` as it reads, and reads records twice.
-pub fn verify_backup(folder: &Path, read_bytes: &AtomicU64) -> Result<(), String> {
+pub fn verify_backup(folder: &Path, read_bytes: &AtomicU64) -> Result<(), OfflineError> {
     // Without locks, so that several restores can read one backup.
     let report = verify_unlocked(&directories(&[folder.to_owned()])?, None, read_bytes)?;
     match report.findings.iter().find(|finding| finding.severity == Severity::Damage) {
@@ -60,12 +62,13 @@ pub fn verify_backup(folder: &Path, read_bytes: &AtomicU64) -> Result<(), String
             "{}: the backup is damaged, so nothing was restored: {damage}. Run `ottla verify` on it to list all \
              damage. Restore another backup, or use --allow-damage to restore this one anyway",
             folder.display()
-        )),
+        )
+        .into()),
     }
 }
 
 /// As [`restore`], for a backup that was verified before, or whose damage is accepted.
-pub fn restore_unverified(folder: &Path, targets: &[PathBuf]) -> Result<Manifest, String> {
+pub fn restore_unverified(folder: &Path, targets: &[PathBuf]) -> Result<Manifest, OfflineError> {
     // Every directory is checked before one is marked.
     let manifest = check_restore(folder, targets)?;
     let pairs: Vec<(PathBuf, &PathBuf)> = manifest.folders(folder).zip(targets).collect();

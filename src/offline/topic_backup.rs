@@ -14,6 +14,7 @@ use bytes::Bytes;
 use super::directory;
 use super::logs::open_batch;
 use super::proof::ErasureClaim;
+use crate::error::OfflineError;
 use ottla_admin::jobs::{JobAction, JobDetails, JobEndOffset};
 use ottla_base::ids::{BrokerId, Offset, PartitionIndex, ProducerId, TopicId, TopicIdPartition, internal_topics};
 use ottla_base::ids::{JOB_ARCHIVE_TOPIC, LeaderEpoch, WallMillis};
@@ -152,7 +153,7 @@ impl TopicBackup {
 /// Excludes from `backup` the records that `job` erased, either from this topic or from a later one that may have been
 /// restored from it. Another topic's offsets do not apply to this one, so in that case all records with those keys are
 /// excluded.
-pub fn apply_job(backup: &mut TopicBackup, cluster_id: &str, job: &JobDetails) -> Result<(), String> {
+pub fn apply_job(backup: &mut TopicBackup, cluster_id: &str, job: &JobDetails) -> Result<(), OfflineError> {
     let id = job.id;
     let topic = &job.topic;
     let is_same = job.topic_id == backup.id.to_string();
@@ -164,7 +165,8 @@ pub fn apply_job(backup: &mut TopicBackup, cluster_id: &str, job: &JobDetails) -
         return Err(format!(
             "cannot skip erased records while restoring {topic}: the record keys of erasure job {id} are missing from \
              {JOB_ARCHIVE_TOPIC}"
-        ));
+        )
+        .into());
     }
     let mut job = job.clone();
     if !is_same {

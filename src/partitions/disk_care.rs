@@ -32,6 +32,11 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// After a failed index rebuild, the node runs for this long before it restarts to try again.
 const REBUILD_RETRY: Duration = Duration::from_secs(600);
 
+ottla_base::message_error! {
+    /// Why damaged records could not be skipped.
+    pub struct SkipError;
+}
+
 /// The disk health of a broker. These are not methods of [`Partitions`], because that type is exported.
 #[derive(Clone, Copy)]
 pub struct DiskMaintenance<'a>(pub &'a Partitions);
@@ -240,18 +245,18 @@ impl<'a> DiskMaintenance<'a> {
 
     /// Makes one more attempt to repair a replica, and skips the records that still cannot be repaired. Returns their
     /// offsets.
-    pub async fn skip(self, id: TopicIdPartition, is_forced: bool) -> Result<Vec<Range<Offset>>, String> {
+    pub async fn skip(self, id: TopicIdPartition, is_forced: bool) -> Result<Vec<Range<Offset>>, SkipError> {
         let (outcome, skipped) = oneshot::channel();
         match self.health().replicas.lock().get_mut(&id) {
             Some(damage) => (damage.skip, damage.retry_at) = (Some(SkipRequest { is_forced, outcome }), None),
             None => return Ok(Vec::new()),
         }
         self.health().work_added.send_replace(());
-        skipped.await.unwrap_or_else(|_| {
+        Ok(skipped.await.unwrap_or_else(|_| {
             Err("the request was cancelled because the replica was removed or a newer request arrived for the same \
                 partition"
                 .into())
-        })
+        })?)
     }
 
     /// Waits until the node has to restart to rebuild a damaged index, and returns the reason.

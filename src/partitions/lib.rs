@@ -66,7 +66,7 @@ pub use archived_jobs::ArchivedJobs;
 pub use changes::{ChangeWatch, ChangedPartitions};
 pub use cleaner::Cleaner;
 pub use directory_reports::DirectoryReports;
-pub use disk_care::{DamagedReplica, DirectorySpace, DiskCounters, DiskMaintenance, DiskReport};
+pub use disk_care::{DamagedReplica, DirectorySpace, DiskCounters, DiskMaintenance, DiskReport, SkipError};
 pub use disk_health::{DirectoryFault, RepairFailure};
 pub use disk_watch::DiskMonitor;
 pub use fetch::{

@@ -10,6 +10,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use ottla_base::env::Env;
+use ottla_security::kerberos::KerberosError;
 use ottla_security::kerberos::{
     AsResponse, KerberosClient, KerberosName, KerberosTicket, Keytab, TicketSource, cached_ticket, kdc_error_code,
 };
@@ -44,8 +45,8 @@ pub(super) async fn service_ticket(
 }
 
 /// Checks that the KDC accepts the client's credentials.
-pub async fn check_credentials(env: &Env, client: &KerberosClient) -> Result<(), String> {
-    ticket_granting_ticket(env, client).await.map(drop)
+pub async fn check_credentials(env: &Env, client: &KerberosClient) -> Result<(), KerberosError> {
+    Ok(ticket_granting_ticket(env, client).await.map(drop)?)
 }
 
 async fn renew(env: Env, client: Arc<KerberosClient>, service: KerberosName) -> Result<Arc<KerberosTicket>, String> {
@@ -86,7 +87,7 @@ async fn ticket_granting_ticket(env: &Env, client: &KerberosClient) -> Result<Ar
         TicketSource::Cache(path) => {
             let named = path.clone();
             let bytes = env.blocking(move || std::fs::read(named)).await.map_err(|why| why.to_string());
-            let ticket = bytes.and_then(|bytes| cached_ticket(&bytes)).and_then(|ticket| {
+            let ticket = bytes.and_then(|bytes| Ok(cached_ticket(&bytes)?)).and_then(|ticket| {
                 (env.wall_ms() < ticket.end_ms).then_some(ticket).ok_or("the ticket has expired; run kinit".into())
             });
             ticket.map_err(|why| format!("credential cache {path}: {why}"))?

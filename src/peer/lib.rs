@@ -37,6 +37,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use ottla_base::env::{BoxFuture, Duplex, Env};
+use ottla_security::aws_iam::IamLoginError;
 use ottla_security::listeners::{OutgoingLogin, OutgoingSecurity, outgoing_login};
 use ottla_wire::frame::{FrameBuffer, InvalidFrameSize, SIZE_BYTES};
 use ottla_wire::header::{self, WireRequestHeader};
@@ -51,6 +52,11 @@ const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
 /// Outgoing requests are buffered up to this size while the socket is not writable.
 const OUTGOING_BYTES: usize = 1 << 20;
+
+ottla_base::message_error! {
+    /// Why a message could not be encoded or decoded.
+    pub struct PeerCodecError;
+}
 
 /// Where a node listens.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize, serde::Deserialize)]
@@ -101,7 +107,7 @@ pub struct Connector {
 /// Creates the single message of a SASL authentication, once for each connection.
 pub trait SaslMessageSigner: Send + Sync {
     fn mechanism(&self) -> &'static str;
-    fn message<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Result<Vec<u8>, String>>;
+    fn message<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Result<Vec<u8>, IamLoginError>>;
 }
 
 /// Returns a connector that authenticates with `signer`.
@@ -208,7 +214,7 @@ impl Peer {
         request: &Q,
         deadline: Duration,
     ) -> Result<Q::Response, PeerRequestError> {
-        let body = encode(version, request).map_err(PeerRequestError::NotSent)?;
+        let body = encode(version, request).map_err(|error| PeerRequestError::NotSent(error.into()))?;
         let response = self.call_raw(Q::KEY, version, body, deadline).await?;
         decode::<Q>(version, response).map_err(|why| {
             PeerRequestError::Unanswered(format!(
@@ -259,20 +265,20 @@ fn timed_out(address: &Address, failed: fn(String) -> PeerRequestError) -> PeerR
 }
 
 /// The body of a request of `version`. The error is a sentence for the log.
-pub fn encode<Q: Request>(version: i16, request: &Q) -> Result<Bytes, String> {
+pub fn encode<Q: Request>(version: i16, request: &Q) -> Result<Bytes, PeerCodecError> {
     let known = bridge::via(Q::KEY, version);
     let mut body = BytesMut::new();
     request.encode(&mut body, known).map_err(|error| format!("API {} version {known}: {error}", Q::KEY))?;
     match (schema::request(Q::KEY, known), schema::request(Q::KEY, version)) {
         (Some(from), Some(to)) if known != version => {
-            bridge::convert_body(from, to, &body).map_err(|malformed| malformed.to_string())
+            Ok(bridge::convert_body(from, to, &body).map_err(|malformed| malformed.to_string())?)
         }
         _ => Ok(body.freeze()),
     }
 }
 
 /// Validates and decodes the response body for a `Q` of `version`. The error is a sentence for the log.
-pub fn decode<Q: Request>(version: i16, body: Bytes) -> Result<Q::Response, String> {
+pub fn decode<Q: Request>(version: i16, body: Bytes) -> Result<Q::Response, PeerCodecError> {
     let shape = schema::response(Q::KEY, version).ok_or("unknown API version")?;
     guard::walk_response(shape, &body).map_err(|malformed| malformed.to_string())?;
     let known = bridge::via(Q::KEY, version);
@@ -282,7 +288,7 @@ pub fn decode<Q: Request>(version: i16, body: Bytes) -> Result<Q::Response, Stri
         }
         _ => body,
     };
-    Q::Response::decode(&mut body, known).map_err(|error| error.to_string())
+    Ok(Q::Response::decode(&mut body, known).map_err(|error| error.to_string())?)
 }
 
 /// The fraction of a SASL session's lifetime after which its connection is replaced by a new one.

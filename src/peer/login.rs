@@ -148,7 +148,7 @@ impl LoginConnection<'_> {
         };
         let mut frame = BytesMut::new();
         header::put_request(&mut frame, &head);
-        frame.extend_from_slice(&encode(version, request).map_err(malformed)?);
+        frame.extend_from_slice(&encode(version, request).map_err(|error| malformed(error.into()))?);
         let mut outgoing = BytesMut::with_capacity(frame.len() + 4);
         outgoing.put_u32(frame.len() as u32);
         outgoing.extend_from_slice(&frame);
@@ -161,7 +161,7 @@ impl LoginConnection<'_> {
             {
                 let parsed = header::parse_response(&frame, Q::KEY, version);
                 let (_, body) = parsed.map_err(|why| malformed(why.to_string()))?;
-                return decode::<Q>(version, body).map_err(malformed);
+                return decode::<Q>(version, body).map_err(|error| malformed(error.into()));
             }
             let growth = incoming.growth();
             let read = self.stream.read_buf(&mut incoming.room(growth)).await?;

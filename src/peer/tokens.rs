@@ -9,6 +9,7 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use super::web::{self, WebRequest};
+use crate::web::HttpError;
 use ottla_base::env::Env;
 use ottla_security::identity_provider::{
     CachedToken, OAuthClientAuth, TOKEN_URL, TokenEndpoint, TokenOrigin, TokenSource, form_encoded,
@@ -21,10 +22,10 @@ const CACHE_TTL_MIN_MS: i64 = 1000;
 const DEFAULT_LIFETIME_MS: i64 = 60_000;
 
 /// Returns a token to authenticate with now. The error is a sentence for the operator.
-pub async fn token(env: &Env, source: &Arc<TokenSource>) -> Result<String, String> {
+pub async fn token(env: &Env, source: &Arc<TokenSource>) -> Result<String, HttpError> {
     let endpoint = match &source.origin {
         TokenOrigin::Unsigned(claims) => return Ok(bearer::unsigned_token(claims.clone(), env.wall_ms())),
-        TokenOrigin::File(path) => return read(env, path).await.map_err(|why| format!("{TOKEN_URL}: {why}")),
+        TokenOrigin::File(path) => return Ok(read(env, path).await.map_err(|why| format!("{TOKEN_URL}: {why}"))?),
         TokenOrigin::Endpoint(endpoint) => endpoint,
     };
     let mut held = source.held.load_full();
@@ -36,7 +37,7 @@ pub async fn token(env: &Env, source: &Arc<TokenSource>) -> Result<String, Strin
         let renewed =
             if is_usable { env.timeout(endpoint.access.backoff * 10, renewal).await } else { Some(renewal.await) };
         match renewed.map(|ended| ended.unwrap_or_else(|why| Err(why.to_string()))) {
-            Some(Err(why)) if !is_usable => return Err(why),
+            Some(Err(why)) if !is_usable => return Err(why.into()),
             _ => held = source.held.load_full(),
         }
     }

@@ -36,6 +36,11 @@ const FORM_TYPE: &str = "application/x-www-form-urlencoded";
 /// How Ottla names itself to web servers.
 pub const USER_AGENT: &str = concat!("ottla/", env!("CARGO_PKG_VERSION"));
 
+ottla_base::message_error! {
+    /// Why an HTTP request failed, or its response could not be used.
+    pub struct HttpError;
+}
+
 /// A request to a web server.
 #[derive(Default)]
 pub struct WebRequest<'a> {
@@ -69,14 +74,14 @@ fn permanent_failure(why: impl Display) -> WebFailure {
 }
 
 /// Sends a request and returns the response body. Transient failures are retried as `access` specifies.
-pub async fn send(env: &Env, access: &WebAccess, request: &WebRequest<'_>) -> Result<Bytes, String> {
+pub async fn send(env: &Env, access: &WebAccess, request: &WebRequest<'_>) -> Result<Bytes, HttpError> {
     let deadline = env.now() + access.backoff_max;
     let mut pause = access.backoff;
     let exchange = Exchange { env, access, request, method: None, form_type: FORM_TYPE, bytes_max: BYTES_MAX };
     loop {
         match Box::pin(exchange.follow()).await.and_then(success_body) {
             Ok(body) => return Ok(body),
-            Err(failure) if !failure.is_retriable || env.now() >= deadline => return Err(failure.why),
+            Err(failure) if !failure.is_retriable || env.now() >= deadline => return Err(failure.why.into()),
             Err(_) => env.sleep_until(deadline.min(env.now() + pause)).await,
         }
         pause *= 2;
@@ -85,7 +90,7 @@ pub async fn send(env: &Env, access: &WebAccess, request: &WebRequest<'_>) -> Re
 
 /// Returns the status and body of the response, even for an error status. The `form` of the request is JSON. Only one
 /// attempt is made.
-pub async fn send_json(env: &Env, access: &WebAccess, request: &WebRequest<'_>) -> Result<(u16, Bytes), String> {
+pub async fn send_json(env: &Env, access: &WebAccess, request: &WebRequest<'_>) -> Result<(u16, Bytes), HttpError> {
     send_json_as(env, access, None, request).await
 }
 
@@ -95,7 +100,7 @@ pub async fn send_json_as(
     access: &WebAccess,
     method: Option<Method>,
     request: &WebRequest<'_>,
-) -> Result<(u16, Bytes), String> {
+) -> Result<(u16, Bytes), HttpError> {
     let exchange = Exchange { env, access, request, method, form_type: "application/json", bytes_max: JSON_BYTES_MAX };
     let response = Box::pin(exchange.follow()).await.map_err(|failure| failure.why)?;
     Ok((response.status().as_u16(), response.into_body()))
@@ -117,10 +122,10 @@ pub async fn send_direct(
 
 /// Opens a connection to the server of `url`, on which the caller sends its own requests. Only `https:` goes through
 /// the proxy.
-pub async fn connect(env: &Env, access: &WebAccess, url: &str) -> Result<Box<dyn Duplex>, String> {
+pub async fn connect(env: &Env, access: &WebAccess, url: &str) -> Result<Box<dyn Duplex>, HttpError> {
     let request = &WebRequest { url, ..WebRequest::default() };
     let exchange = Exchange { env, access, request, method: None, form_type: FORM_TYPE, bytes_max: BYTES_MAX };
-    exchange.connect().await.map_err(|failure| failure.why)
+    Ok(exchange.connect().await.map_err(|failure| failure.why)?)
 }
 
 /// One attempt, with its redirects.

@@ -19,6 +19,11 @@ const USER_AGENT: &str = concat!("ottla/", env!("CARGO_PKG_VERSION"));
 /// The options of AWS's login module that do not select credentials.
 const IGNORED_OPTIONS: [&str; 3] = ["awsDebugCreds", "awsMaxRetries", "awsMaxBackOffTimeMs"];
 
+ottla_base::message_error! {
+    /// Why an AWS IAM login could not be set up.
+    pub struct IamLoginError;
+}
+
 /// How the signed request is sent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum IamMechanism {
@@ -79,12 +84,12 @@ pub fn without_iam_sasl(values: &BTreeMap<String, String>) -> BTreeMap<String, S
 }
 
 /// Fails if `sasl.jaas.config` selects credentials, which would otherwise be ignored.
-pub fn check_login_options(values: &BTreeMap<String, String>) -> Result<(), String> {
+pub fn check_login_options(values: &BTreeMap<String, String>) -> Result<(), IamLoginError> {
     let Some(text) = values.get("sasl.jaas.config") else { return Ok(()) };
     let names = jaas::option_names(text).map_err(|why| format!("sasl.jaas.config: {why}"))?;
     match names.iter().find(|name| !IGNORED_OPTIONS.contains(&name.as_str())) {
         Some(name) => {
-            Err(format!("sasl.jaas.config: option {name} is not supported; use sasl.aws.credentials instead"))
+            Err(format!("sasl.jaas.config: option {name} is not supported; use sasl.aws.credentials instead").into())
         }
         None => Ok(()),
     }

@@ -22,6 +22,11 @@ const END: char = '\u{1}';
 /// A client's response to the rejection of its token.
 pub const ERROR_ACK: &[u8] = b"\x01";
 
+ottla_base::message_error! {
+    /// Why an OpenID Connect ID token was rejected.
+    pub struct InvalidIdToken;
+}
+
 /// The rules for validating a token.
 #[derive(Clone, Debug)]
 pub struct TokenRules {
@@ -69,9 +74,9 @@ pub fn validate_id_token(
     token: &str,
     client_id: &str,
     now_ms: i64,
-) -> Result<TokenIdentity, String> {
+) -> Result<TokenIdentity, InvalidIdToken> {
     let rules = TokenRules { audiences: vec![client_id.into()], ..rules.clone() };
-    rules.check(token, now_ms, TokenKind::Id).map_err(|refusal| refusal.why)
+    Ok(rules.check(token, now_ms, TokenKind::Id).map_err(|refusal| refusal.why)?)
 }
 
 fn invalid(why: impl Into<String>) -> TokenRefusal {

@@ -125,7 +125,7 @@ impl BackupSource {
         let _held = partitions.log_dirs().hold_moves().await;
         let directories = self.directories.clone();
         let metadata = self.metadata.clone();
-        env.priority_blocking(move || StagedBackup::create(&directories, &*metadata)).await
+        Ok(env.priority_blocking(move || StagedBackup::create(&directories, &*metadata)).await?)
     }
 
     /// Runs the transfer on a thread of its own, which may outlive this future.

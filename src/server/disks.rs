@@ -176,7 +176,7 @@ fn open_records(
     let mut directories = Vec::new();
     let mut failures = Vec::new();
     for (index, locked) in identified {
-        match open_repaired(env, &locked, options, has_peers).and_then(|directory| with_ring(directory, ring)) {
+        match open_repaired(env, &locked, options, has_peers).and_then(|directory| Ok(with_ring(directory, ring)?)) {
             Ok(directory) => directories.push(directory),
             Err(why) => failures.push((index, locked, why)),
         }
@@ -186,10 +186,10 @@ fn open_records(
         return Err(in_use);
     }
     if directories.is_empty() {
-        return Err(failures.into_iter().map(|(.., why)| why).collect::<Vec<_>>().join("; ").into());
+        return Err(failures.into_iter().map(|(.., why)| why.0).collect::<Vec<_>>().join("; ").into());
     }
     lost.extend(
-        failures.into_iter().map(|(index, locked, why)| mark_lost(index, &locked.path.clone(), Some(locked), &why)),
+        failures.into_iter().map(|(index, locked, why)| mark_lost(index, &locked.path.clone(), Some(locked), &why.0)),
     );
     Ok(directories)
 }

@@ -98,6 +98,11 @@ const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The setting that a new cluster inherits from the configuration file of its first node.
 const MIN_ISR: &str = "min.insync.replicas";
 
+ottla_base::message_error! {
+    /// Why a node failed startup.
+    pub struct ServerStartError;
+}
+
 /// What a broker is started with.
 pub struct Start {
     pub loaded: LoadedConfig,
@@ -132,7 +137,7 @@ pub struct Server {
 impl Server {
     /// Starts a broker on the disks its settings name. The error is a sentence for the operator.
     pub async fn start(env: Env, start: Start) -> Result<Server, String> {
-        start_with_callback(env, start, &|| {}).await
+        Ok(start_with_callback(env, start, &|| {}).await?)
     }
 
     /// Starts a broker with disposable data, whose metadata is never synced. `seen` is called before any request is
@@ -319,9 +324,13 @@ impl Server {
 }
 
 /// Like [`Server::start`]. `opens` is called just before the broker accepts clients and reports that it is ready.
-pub async fn start_with_callback(env: Env, start: Start, opens: &(dyn Fn() + Sync)) -> Result<Server, String> {
+pub async fn start_with_callback(
+    env: Env,
+    start: Start,
+    opens: &(dyn Fn() + Sync),
+) -> Result<Server, ServerStartError> {
     let hooks = StartHooks { seen: &|_| {}, opens, given_up: Box::pin(pending()) };
-    Server::start_on_disks(env, start, |store| store, hooks).await
+    Ok(Server::start_on_disks(env, start, |store| store, hooks).await?)
 }
 
 /// As [`Server::start_throwaway`], for a broker whose data is kept: its metadata is synced.
@@ -330,8 +339,9 @@ pub fn start_durable<'a>(
     start: Start,
     seen: &'a (dyn Fn(&Arc<Services>) + Sync),
     given_up: BoxFuture<'a, ()>,
-) -> BoxFuture<'a, Result<Server, String>> {
-    Server::start_on_disks(env, start, |store| store, StartHooks { seen, opens: &|| {}, given_up })
+) -> BoxFuture<'a, Result<Server, ServerStartError>> {
+    let starting = Server::start_on_disks(env, start, |store| store, StartHooks { seen, opens: &|| {}, given_up });
+    Box::pin(async { Ok(starting.await?) })
 }
 
 /// Waits until the broker is unfenced and its partitions have their roles. Before that, a consumer would see the high

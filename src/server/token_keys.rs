@@ -18,7 +18,10 @@ pub(super) async fn renew(env: &Env, keys: &TokenKeys) -> Result<usize, String> 
     let authorization = strimzi_rules(keys).and_then(|rules| rules.authorization.as_ref());
     let read = match file_of_url(&keys.url).map(str::to_owned) {
         Some(path) => env.blocking(move || std::fs::read(path)).await.map(Into::into).map_err(|why| why.to_string()),
-        None => web::send(env, &keys.access, &WebRequest { url: &keys.url, authorization, form: None }).await,
+        None => {
+            let request = WebRequest { url: &keys.url, authorization, form: None };
+            web::send(env, &keys.access, &request).await.map_err(String::from)
+        }
     };
     let setting = strimzi_rules(keys).map_or("sasl.oauthbearer.jwks.endpoint.url", |_| "oauth.jwks.endpoint.uri");
     let told = |why: String| format!("{setting}={}: {why}", keys.url);

@@ -13,7 +13,7 @@ use crate::credentials::SharedCredentials;
 use crate::settings::{Cloud, CredentialSource, SourceSettings, StaticCredentials};
 use ottla_base::env::{BoxFuture, Env};
 use ottla_peer::{Connector, SaslMessageSigner, with_signer};
-use ottla_security::aws_iam::{AwsKeys, IamMechanism, check_login_options, is_msk_host, region_of};
+use ottla_security::aws_iam::{AwsKeys, IamLoginError, IamMechanism, check_login_options, is_msk_host, region_of};
 
 const PREFIX: &str = "sasl.aws";
 const KEYS: [&str; 7] = [
@@ -45,11 +45,11 @@ pub fn with_iam_login(
     values: &BTreeMap<String, String>,
     variable: &dyn Fn(&str) -> Option<String>,
     are_foreign: bool,
-) -> Result<Connector, String> {
+) -> Result<Connector, IamLoginError> {
     let Some(mechanism) = IamMechanism::of(values) else { return Ok(connector) };
     check_login_options(values)?;
     if let Some(key) = values.keys().find(|key| key.strip_prefix("sasl.aws.").is_some_and(|it| !KEYS.contains(&it))) {
-        return Err(format!("unknown setting {key}; valid settings under {PREFIX}: {}", KEYS.join(", ")));
+        return Err(format!("unknown setting {key}; valid settings under {PREFIX}: {}", KEYS.join(", ")).into());
     }
     let text = |key: &str| values.get(&format!("{PREFIX}.{key}")).map(|it| it.trim()).filter(|it| !it.is_empty());
     let [id, secret, token] =
@@ -63,7 +63,7 @@ pub fn with_iam_login(
         [text("region").map(str::to_owned), variable("AWS_REGION").or_else(|| variable("AWS_DEFAULT_REGION"))];
     // The region becomes part of the address of the AWS token service.
     if regions.iter().flatten().any(|it| !it.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')) {
-        return Err(format!("{PREFIX}.region and AWS_REGION must each be a region name, such as us-east-1"));
+        return Err(format!("{PREFIX}.region and AWS_REGION must each be a region name, such as us-east-1").into());
     }
     let env = connector.env().clone();
     let is_only_for_msk = are_foreign && name != "keys" && mechanism == IamMechanism::Bearer;
@@ -77,7 +77,7 @@ impl SaslMessageSigner for IamSigner {
         self.mechanism.name()
     }
 
-    fn message<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Result<Vec<u8>, String>> {
+    fn message<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Result<Vec<u8>, IamLoginError>> {
         Box::pin(async move {
             if self.is_only_for_msk
                 && !is_msk_host(host)
@@ -86,7 +86,8 @@ impl SaslMessageSigner for IamSigner {
                 return Err(format!(
                     "{host} is not an MSK broker, so a token based on this node's AWS credentials is not sent to it. \
                      Use sasl.mechanism=AWS_MSK_IAM, or configure access keys explicitly"
-                ));
+                )
+                .into());
             }
             let region = self.regions[0].as_deref().or(region_of(host)).or(self.regions[1].as_deref());
             let region =

@@ -32,6 +32,7 @@ pub mod connect;
 pub mod delay_routes;
 pub mod demo;
 pub mod doctor;
+mod error;
 pub mod groups;
 pub mod kafka_tools;
 pub mod migrate;
@@ -47,3 +48,5 @@ mod retention_settings;
 pub mod seed;
 pub mod topic_restore;
 pub mod upgrade;
+
+pub use error::ToolError;

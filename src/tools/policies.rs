@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use crate::access::await_propagation;
+use crate::error::ToolError;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
 use ottla_client::{
@@ -39,7 +40,7 @@ pub struct PolicyAudit {
 
 impl ClusterPolicies {
     /// Reads the policies from the live broker with the lowest ID.
-    pub async fn read(client: &KafkaClient) -> Result<ClusterPolicies, String> {
+    pub async fn read(client: &KafkaClient) -> Result<ClusterPolicies, ToolError> {
         let cluster = client.describe_cluster().await?;
         let broker = cluster.brokers.first().ok_or("the cluster has no live broker")?.id;
         ClusterPolicies::read_from(client, broker).await
@@ -47,7 +48,7 @@ impl ClusterPolicies {
 
     /// Reads the policies from one broker. Requires DescribeConfigs on the cluster. A broker that does not know the
     /// setting has no policies.
-    pub async fn read_from(client: &KafkaClient, broker: BrokerId) -> Result<ClusterPolicies, String> {
+    pub async fn read_from(client: &KafkaClient, broker: BrokerId) -> Result<ClusterPolicies, ToolError> {
         let settings = broker_settings(client, broker).await?;
         let setting = settings.iter().find(|it| it.effective.name == TOPIC_POLICIES);
         let has_static_value = setting.is_some_and(|it| it.synonyms.iter().any(|it| it.source == ConfigSource::Static));
@@ -58,9 +59,9 @@ impl ClusterPolicies {
     }
 
     /// The policy with this name.
-    pub fn named(&self, name: &str) -> Result<&TopicPolicy, String> {
+    pub fn named(&self, name: &str) -> Result<&TopicPolicy, ToolError> {
         let found = self.policies.all().iter().find(|policy| policy.name == name);
-        found.ok_or_else(|| format!("policy {name} does not exist; see `ottla policies list`"))
+        Ok(found.ok_or_else(|| format!("policy {name} does not exist; see `ottla policies list`"))?)
     }
 
     /// The policies that apply to a topic. The schema registry's topic is subject only to deletion protection.
@@ -95,7 +96,7 @@ impl ClusterPolicies {
     }
 
     /// Replaces all policies with `next`. Returns false if they are not visible on every broker within a few seconds.
-    pub async fn replace(&self, client: &KafkaClient, next: &TopicPolicies) -> Result<bool, String> {
+    pub async fn replace(&self, client: &KafkaClient, next: &TopicPolicies) -> Result<bool, ToolError> {
         check_support(client).await?;
         let definitions: Vec<_> = next.all().iter().map(|policy| &policy.definition).collect();
         let text = serde_json::to_string(&definitions).map_err(|why| why.to_string())?;
@@ -113,7 +114,7 @@ impl ClusterPolicies {
     }
 
     /// Checks the topics that the client may describe against all policies, or against `only` the named one.
-    pub async fn audit(&self, client: &KafkaClient, only: Option<&str>) -> Result<PolicyAudit, String> {
+    pub async fn audit(&self, client: &KafkaClient, only: Option<&str>) -> Result<PolicyAudit, ToolError> {
         let is_selected = |policy: &str| only.is_none_or(|name| name == policy);
         let mut topics = client.describe_topics(None, false).await?;
         topics.retain(|topic| !self.is_registry(&topic.name));

@@ -5,6 +5,7 @@
 use std::path::{Component, Path, PathBuf};
 use std::sync::LazyLock;
 
+use crate::error::ToolError;
 use regex::Regex;
 
 /// Registries resolve these without a reference.
@@ -25,7 +26,7 @@ pub fn find_imports(
     text: &str,
     known: &[&str],
     read_text: fn(&Path) -> Result<String, String>,
-) -> Result<Vec<ImportedProto>, String> {
+) -> Result<Vec<ImportedProto>, ToolError> {
     let file = file.canonicalize().map_err(|why| format!("{}: {why}", file.display()))?;
     let mut search = ImportSearch { file: &file, known, read_text, open: Vec::new(), found: Vec::new() };
     search.visit(text)?;

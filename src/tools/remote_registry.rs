@@ -255,7 +255,9 @@ impl RemoteRegistry {
         let is_change = method.is_some();
         let request = WebRequest { url: &url, authorization: self.authorization.as_ref(), form: body };
         let unanswered = |why: String| RemoteRegistryError { status: 0, code: 0, message: self.no_response(&why) };
-        let (status, body) = web::send_json_as(&self.env, &self.access, method, &request).await.map_err(unanswered)?;
+        let (status, body) = web::send_json_as(&self.env, &self.access, method, &request)
+            .await
+            .map_err(|error| unanswered(error.into()))?;
         let json: Value = serde_json::from_slice(&body).unwrap_or_default();
         if status == 200 && (json.is_object() || json.is_array() || is_change && !json.is_null()) {
             return Ok(json);

@@ -34,7 +34,7 @@ mod visitor;
 
 pub use caller::Caller;
 pub use hyper::Method;
-pub use listener::{WebListener, WebListenerStats, WebService, WebSite};
+pub use listener::{WebListener, WebListenerError, WebListenerStats, WebService, WebSite};
 pub use memory::{HttpMemory, json_cost, json_tree_cost};
 pub use oidc::OidcClient;
 pub use ottla_api::ClusterList;

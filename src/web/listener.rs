@@ -32,6 +32,11 @@ use ottla_security::tls::HANDSHAKE;
 /// A single principal can use 1,024 of these connections for its requests.
 const CONNECTIONS_MAX: usize = 1280;
 
+ottla_base::message_error! {
+    /// Why an HTTP listener could not be bound or secured.
+    pub struct WebListenerError;
+}
+
 /// Handles the requests of a port.
 pub trait WebService: Send + Sync + 'static {
     fn respond(self: Arc<Self>, request: ServedRequest) -> BoxFuture<'static, Result<WebResponse, WebError>>;
@@ -94,7 +99,7 @@ impl WebListener {
         services: &'a Arc<Services>,
         at: &'a HttpAddress,
         service: &'static str,
-    ) -> BoxFuture<'a, Result<WebListener, String>> {
+    ) -> BoxFuture<'a, Result<WebListener, WebListenerError>> {
         Box::pin(WebListener::bound(services, at, service))
     }
 
@@ -109,12 +114,12 @@ impl WebListener {
     }
 
     /// Creates the gate that logs in this port's visitors. The error is a message for the operator.
-    pub fn gate(&mut self, services: &Services, settings: SiteSettings) -> Result<SiteAuthState, String> {
+    pub fn gate(&mut self, services: &Services, settings: SiteSettings) -> Result<SiteAuthState, WebListenerError> {
         if let Some(url) = &settings.url {
             self.names.hosts.extend(url.origin.split_once("://").map(|(_, host)| without_port(host).to_owned()));
             self.names.origin = Some(url.origin.clone());
         }
-        SiteAuthState::new(&services.env, &self.logins, &self.callers, settings, self.address.port())
+        Ok(SiteAuthState::new(&services.env, &self.logins, &self.callers, settings, self.address.port())?)
     }
 
     /// The bound address.
@@ -127,7 +132,11 @@ impl WebListener {
         self.logins.needs_login()
     }
 
-    async fn bound(services: &Arc<Services>, at: &HttpAddress, service: &'static str) -> Result<WebListener, String> {
+    async fn bound(
+        services: &Arc<Services>,
+        at: &HttpAddress,
+        service: &'static str,
+    ) -> Result<WebListener, WebListenerError> {
         let env = &services.env;
         let config = services.config.load_full();
         let logins = WebAuthenticator::new(services)?;

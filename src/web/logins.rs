@@ -312,7 +312,7 @@ impl WebAuthenticator {
         let now_ms = self.services.env.wall_ms();
         let holders = rules.map(|rules| match audience {
             Some(id) => validate_id_token(rules, token, id, now_ms),
-            None => rules.holder(token, now_ms),
+            None => Ok(rules.holder(token, now_ms)?),
         });
         let holder = holders
             .reduce(Result::or)

@@ -14,6 +14,11 @@ use tokio::time::Instant;
 
 use super::{BoxFuture, Env};
 
+crate::message_error! {
+    /// The description of a panic in a critical thread.
+    pub struct TaskPanic;
+}
+
 /// The panics of this process.
 #[derive(Clone, Debug)]
 pub struct PanicRecord {
@@ -57,9 +62,10 @@ fn spawn_boxed(env: &Env, name: &'static str, mut task: BoxFuture<'static, ()>) 
 }
 
 /// Runs the body of a thread whose panic shuts the broker down. The error describes the panic.
-pub fn run_critical(env: &Env, name: &str, body: impl FnOnce()) -> Result<(), String> {
+pub fn run_critical(env: &Env, name: &str, body: impl FnOnce()) -> Result<(), TaskPanic> {
     let outcome = catch_unwind(AssertUnwindSafe(body)).map_err(|panic| describe(name, &*panic));
-    outcome.inspect_err(|why| env.0.critical_failure.send_modify(|first| _ = first.get_or_insert_with(|| why.clone())))
+    Ok(outcome
+        .inspect_err(|why| env.0.critical_failure.send_modify(|first| _ = first.get_or_insert_with(|| why.clone())))?)
 }
 
 /// Waits until a vital task or thread has panicked, and returns the error message.
@@ -86,7 +92,7 @@ mod tests {
         spawn_critical(&env, "short", async {}).await.unwrap();
         assert_eq!(critical_failure(&env).now_or_never(), None, "a task may return");
         spawn_critical(&env, "retention", async { panic!("offset {}", 7) }).await.unwrap();
-        assert!(run_critical(&env, "writer", || panic!("later")).unwrap_err().contains("\"writer\" failed: later"));
+        assert!(run_critical(&env, "writer", || panic!("later")).unwrap_err().0.contains("\"writer\" failed: later"));
         assert_eq!(critical_failure(&env).await, "background task \"retention\" failed: offset 7");
     }
 }

@@ -20,6 +20,7 @@ use crate::leaders::PartitionName;
 use crate::retry::RetryPolicy;
 use ottla_base::env::Env;
 use ottla_base::ids::Offset;
+use ottla_config::InvalidPattern;
 use ottla_config::{JavaPattern, java_pattern_within};
 use ottla_records::BatchHeader;
 
@@ -143,7 +144,7 @@ impl PartialEq for TopicSubscription {
 }
 
 /// As [`TopicSubscription::matching`], but fails if an automaton of the pattern would take more than `bytes`.
-pub fn matching_within(pattern: &str, bytes: usize) -> Result<TopicSubscription, String> {
+pub fn matching_within(pattern: &str, bytes: usize) -> Result<TopicSubscription, InvalidPattern> {
     Ok(TopicSubscription::Matching(pattern.to_owned(), Arc::new(java_pattern_within(pattern, bytes)?)))
 }
 

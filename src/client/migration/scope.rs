@@ -8,6 +8,11 @@ use super::{INTERNAL_PATTERN, is_connect_state};
 use ottla_admin::mirrors::TopicPatterns;
 use ottla_security::acl::Acl;
 
+ottla_base::message_error! {
+    /// Why a pattern or rule that selects topics, groups, users or ACLs is invalid.
+    pub struct InvalidScope;
+}
+
 /// What the `include` and `exclude` keys of a mirror's settings select. The default selects everything.
 #[derive(Clone, Default, Debug)]
 pub struct MigrationScope {
@@ -35,7 +40,7 @@ pub struct AclSelector {
 }
 
 impl MigrationScope {
-    pub fn of(settings: &BTreeMap<String, String>) -> Result<MigrationScope, String> {
+    pub fn of(settings: &BTreeMap<String, String>) -> Result<MigrationScope, InvalidScope> {
         let list = |key: &str| {
             let items = settings.get(key).into_iter().flat_map(|text| text.split(',')).map(str::trim);
             Vec::from_iter(items.filter(|item| !item.is_empty()).map(str::to_owned))
@@ -51,7 +56,7 @@ impl MigrationScope {
 
 impl NameSelector {
     /// An empty `include` matches every name. `what` identifies the lists in error messages.
-    pub fn new(what: &str, include: &[String], exclude: &[String]) -> Result<NameSelector, String> {
+    pub fn new(what: &str, include: &[String], exclude: &[String]) -> Result<NameSelector, InvalidScope> {
         let set = |patterns: &[String]| {
             // Validate each pattern on its own, since a pattern such as `a)|(b` would break out of its anchors.
             for pattern in patterns {
@@ -65,7 +70,7 @@ impl NameSelector {
         Ok(NameSelector { include: set(include)?, exclude: set(exclude)?, internal })
     }
 
-    pub fn of_topics(patterns: &TopicPatterns) -> Result<NameSelector, String> {
+    pub fn of_topics(patterns: &TopicPatterns) -> Result<NameSelector, InvalidScope> {
         NameSelector::new("topics", &patterns.include, &patterns.exclude)
     }
 
@@ -79,7 +84,7 @@ impl NameSelector {
 }
 
 impl AclSelector {
-    pub fn new(include: &[String], exclude: &[String]) -> Result<AclSelector, String> {
+    pub fn new(include: &[String], exclude: &[String]) -> Result<AclSelector, InvalidScope> {
         let expression = |rule: &String| {
             let fields: Vec<&str> = rule.split(';').map(str::trim).collect();
             if fields.len() > 5 {
@@ -128,7 +133,7 @@ mod tests {
         assert_eq!(["orders", "orders-2", "payments", "pay-old"].map(|it| choice.has(it)), [true, false, true, false]);
         assert!(NameSelector::new("topics", &[], &[]).unwrap().has("any"));
         for wrong in ["*", "a)|(b"] {
-            assert!(NameSelector::new("topics", &list(wrong), &[]).unwrap_err().contains(wrong));
+            assert!(NameSelector::new("topics", &list(wrong), &[]).unwrap_err().0.contains(wrong));
         }
     }
 

@@ -18,6 +18,11 @@ pub use self::rules::{PARTITIONS, REPLICATION_FACTOR, TopicPolicyInput};
 /// The name of the broker setting.
 pub const TOPIC_POLICIES: &str = "ottla.topic.policies";
 
+ottla_base::message_error! {
+    /// Why the text of the topic policies is invalid.
+    pub struct InvalidPolicy;
+}
+
 /// All topic policies of a cluster, in the order in which they are written. Their names are unique.
 #[derive(Debug, Default)]
 pub struct TopicPolicies(Vec<TopicPolicy>);
@@ -49,8 +54,10 @@ pub struct TopicViolation {
 
 impl TopicPolicies {
     /// Parses a value of the setting. An empty text has no policies. The error names the policy and the field.
-    pub fn parse(text: &str) -> Result<TopicPolicies, String> {
-        parsing::policies(text).map(TopicPolicies).map_err(|why| format!("Invalid value for {TOPIC_POLICIES}: {why}"))
+    pub fn parse(text: &str) -> Result<TopicPolicies, InvalidPolicy> {
+        Ok(parsing::policies(text)
+            .map(TopicPolicies)
+            .map_err(|why| format!("Invalid value for {TOPIC_POLICIES}: {why}"))?)
     }
 
     pub fn all(&self) -> &[TopicPolicy] {
@@ -132,6 +139,6 @@ impl Config {
     /// Validates the setting at startup. Its row does not, because rows are validated whenever settings are described,
     /// and because an invalid dynamic value must not count as "no policies".
     pub(crate) fn check_topic_policies(&self) -> Result<(), String> {
-        TopicPolicies::parse(&later_settings(self).ottla_topic_policies).map(drop)
+        Ok(TopicPolicies::parse(&later_settings(self).ottla_topic_policies).map(drop)?)
     }
 }

@@ -6,7 +6,7 @@ use crate::samples::{config, map};
 
 /// One policy `p` for all topics, with these further fields.
 fn policy(fields: &str) -> Result<TopicPolicies, String> {
-    TopicPolicies::parse(&format!(r#"[{{"name": "p", "topics": [".*"], {fields}}}]"#))
+    Ok(TopicPolicies::parse(&format!(r#"[{{"name": "p", "topics": [".*"], {fields}}}]"#))?)
 }
 
 /// A topic with three partitions and three replicas. `own` is `KEY=VALUE`, or empty.
@@ -147,7 +147,7 @@ fn the_list_is_validated_and_bounded() {
         (long.as_str(), "the limit is 32000"),
     ] {
         let why = TopicPolicies::parse(text).unwrap_err();
-        assert!(why.contains(expected), "{why}");
+        assert!(why.0.contains(expected), "{why}");
     }
     assert!(["", " ", "[]"].iter().all(|text| TopicPolicies::parse(text).unwrap().all().is_empty()));
 }

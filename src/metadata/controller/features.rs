@@ -77,7 +77,7 @@ impl ControllerRequest for UpdateFeatures {
 fn check_ottla_version(nodes: &NodeLevels, update: &FeatureUpdate) -> Result<(), String> {
     let FeatureUpdate { name, level, .. } = update;
     let checked = match name.as_str() {
-        OTTLA_VERSION if *level < nodes.finalized => Err("A finalized upgrade cannot be rolled back.".to_owned()),
+        OTTLA_VERSION if *level < nodes.finalized => Err("A finalized upgrade cannot be rolled back.".into()),
         OTTLA_VERSION => check_finalizable(*level).and_then(|()| nodes.check_nodes(*level)),
         _ => Ok(()),
     };

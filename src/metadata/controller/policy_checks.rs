@@ -99,7 +99,7 @@ fn check_cluster_settings(round: &Round, current: &SettingMap, next: &SettingMap
         return Ok(());
     }
     let policies = TopicPolicies::parse(round.policy_cache().text(next))
-        .map_err(|why| ApiError::new(ErrorCode::InvalidConfig, truncate_message(&why)))?;
+        .map_err(|why| ApiError::new(ErrorCode::InvalidConfig, truncate_message(&why.0)))?;
     let Some(violation) = factor.and_then(|factor| policies.replication_violation(factor)) else { return Ok(()) };
     let remedy = if is_new_factor {
         "Choose a lower replication factor, or change the policy."

@@ -15,6 +15,11 @@ use ottla_image::settings::ResourceKind;
 /// declare none. A voter without an entry has the finalized level.
 const VOTER_LEVELS: &str = "voter.levels";
 
+ottla_base::message_error! {
+    /// Why a feature level cannot be finalized.
+    pub struct FinalizeError;
+}
+
 /// The highest level of every registered broker and voter, running or not. `None` for a node that declares nothing.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NodeLevels {
@@ -44,12 +49,12 @@ impl NodeLevels {
             Ok(()) if level > self.finalized.max(LEVEL_0_1) => {
                 Err("the upgrade is not finalized. Run `ottla upgrade finalize`.".to_owned())
             }
-            outcome => outcome,
+            outcome => Ok(outcome?),
         }
     }
 
     /// Returns an error that names the nodes that have not declared `level`, if there are any.
-    pub fn check_nodes(&self, level: i16) -> Result<(), String> {
+    pub fn check_nodes(&self, level: i16) -> Result<(), FinalizeError> {
         let older = self.nodes.iter().filter(|(_, declared)| declared.unwrap_or(0) < level);
         let older: Vec<String> = older.map(|(id, _)| format!("node {id}")).collect();
         let (verb, pronoun) = match older.len() {
@@ -61,7 +66,8 @@ impl NodeLevels {
             "{} {verb} not declared support for that feature level. Start {pronoun} with a newer release, or remove \
              {pronoun} from the cluster.",
             older.join(", ")
-        ))
+        )
+        .into())
     }
 }
 
@@ -76,13 +82,14 @@ pub fn declared_level(features: &BTreeMap<String, (i16, i16)>) -> Option<i16> {
 }
 
 /// Rejects a level that a cluster cannot be finalized at. Level 0 leaves it unfinalized.
-pub fn check_finalizable(level: i16) -> Result<(), String> {
+pub fn check_finalizable(level: i16) -> Result<(), FinalizeError> {
     if level == 0 || (LEVEL_0_2..=LATEST_LEVEL).contains(&level) {
         return Ok(());
     }
     Err(format!(
         "The lowest level at which this feature can be finalized is {LEVEL_0_2}, and the highest is {LATEST_LEVEL}."
-    ))
+    )
+    .into())
 }
 
 /// What the voters that are not brokers declared when the controller last reached them.

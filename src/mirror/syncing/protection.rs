@@ -22,7 +22,7 @@ pub async fn check(link: &MirrorLink, view: &SourceView, topics: &[&str], notice
             let why = "deletion protection is not compared, because that requires DescribeConfigs on the cluster";
             return notices.leave_out(None, why);
         }
-        text => text.map_err(String::from).and_then(|text| TopicPolicies::parse(&text)),
+        text => text.map_err(String::from).and_then(|text| Ok(TopicPolicies::parse(&text)?)),
     };
     let theirs = match parsed {
         Ok(policies) => policies,

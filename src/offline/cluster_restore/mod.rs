@@ -21,6 +21,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use crate::error::OfflineError;
 use crate::kafka::{TargetDirs, Transfer, UnfinishedMarker};
 use image::{old_brokers, restored_image};
 use ottla_base::env::Env;
@@ -188,9 +189,10 @@ pub async fn examine_restore_point<'a>(
     transfer: &'a Transfer<'a>,
     options: &'a ClusterRestoreOptions,
     name: &str,
-) -> Result<ClusterRestore<'a>, String> {
+) -> Result<ClusterRestore<'a>, OfflineError> {
     let malformed = || format!("invalid value \"{name}\" for --restore-point: expected a name shown by --list");
-    ClusterRestore::examine_at(env, transfer, options, Some(RestorePointName::parse(name).ok_or_else(malformed)?)).await
+    let point = RestorePointName::parse(name).ok_or_else(malformed)?;
+    Ok(ClusterRestore::examine_at(env, transfer, options, Some(point)).await?)
 }
 
 /// Lists the restore points of the selected cluster, oldest first.
@@ -198,8 +200,8 @@ pub async fn list_restore_points(
     env: &Env,
     transfer: &Transfer<'_>,
     options: &ClusterRestoreOptions,
-) -> Result<Vec<ListedPoint>, String> {
-    points::list(&find_cluster(env, transfer, options).await?).await
+) -> Result<Vec<ListedPoint>, OfflineError> {
+    Ok(points::list(&find_cluster(env, transfer, options).await?).await?)
 }
 
 /// Finds the selected cluster's objects in the bucket.

@@ -11,6 +11,7 @@ use futures_util::future::join_all;
 
 use super::topic_names::{TopicNames, TopicRelation};
 use super::{ErasureClaim, Proof};
+use crate::error::OfflineError;
 use ottla_base::env::Env;
 use ottla_base::ids::{TopicId, TopicIdPartition};
 use ottla_config::Config;
@@ -87,9 +88,9 @@ pub async fn prove_tier(
 
 /// True if the bucket configured in `config` may keep old object versions, which a proof cannot read. Fails if the
 /// object store does not report this.
-pub async fn tier_keeps_versions(env: &Env, claim: &ErasureClaim, config: &Config) -> Result<bool, String> {
+pub async fn tier_keeps_versions(env: &Env, claim: &ErasureClaim, config: &Config) -> Result<bool, OfflineError> {
     let Some(bucket) = Bucket::open(env, config)? else { return Ok(false) };
-    bucket.below(&claim.cluster_id).patient().keeps_versions().await.map_err(|error| error.to_string())
+    Ok(bucket.below(&claim.cluster_id).patient().keeps_versions().await.map_err(|error| error.to_string())?)
 }
 
 /// The names in the newest restore point of each generation.

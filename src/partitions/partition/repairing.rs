@@ -129,7 +129,7 @@ impl LogRepair {
         choose: impl FnOnce(&LogSnapshot) -> Result<Option<(DamagedExtent, Vec<Bytes>)>, String> + Send + 'static,
     ) -> Result<bool, String> {
         let prepare =
-            |log: &LogSnapshot| choose(log)?.map(|(extent, batches)| log.splice(&extent, &batches)).transpose();
+            |log: &LogSnapshot| Ok(choose(log)?.map(|(extent, batches)| log.splice(&extent, &batches)).transpose()?);
         let Some(splice) = self.with_snapshot(prepare).await? else { return Ok(false) };
         let (done, write) = self.partition.replacement_write();
         {

@@ -18,6 +18,7 @@ use super::messages::{
 use super::names::KerberosName;
 use super::realms::Krb5Config;
 use super::tokens::{self, AP_REQUEST, GSS_CHECKSUM, NO_SECURITY_LAYER, TokenSender};
+use crate::kerberos::KerberosError;
 
 const AS_REQUEST: u8 = 10;
 const TGS_REQUEST: u8 = 12;
@@ -98,7 +99,7 @@ impl KerberosClient {
     }
 
     /// The principal of the broker at `host`. The name is used as it is, without a DNS lookup.
-    pub fn service_principal(&self, host: &str) -> Result<KerberosName, String> {
+    pub fn service_principal(&self, host: &str) -> Result<KerberosName, KerberosError> {
         let host = host.trim_end_matches('.').to_lowercase();
         let own = &self.principal.realm;
         if let Some(realm) = self.realms.realm_of_host(&host).filter(|realm| realm != own) {
@@ -106,20 +107,22 @@ impl KerberosClient {
                 "[domain_realm] in krb5.conf maps {host} to realm {realm}, but {} is in another realm. Ottla cannot \
                  obtain cross-realm tickets; use a principal in {realm}",
                 self.principal
-            ));
+            )
+            .into());
         }
         Ok(KerberosName { parts: vec![self.service_name.clone(), host], realm: own.clone() })
     }
 
     /// Fails if the KDC has rejected the keytab recently. Repeated attempts can lock an Active Directory account.
-    pub fn check_relogin(&self, keytab: &Keytab, now_ms: i64) -> Result<(), String> {
+    pub fn check_relogin(&self, keytab: &Keytab, now_ms: i64) -> Result<(), KerberosError> {
         match now_ms.saturating_sub(keytab.rejected_ms.load(Ordering::Relaxed)) >= self.relogin_backoff_ms.min(now_ms) {
             true => Ok(()),
             false => Err(format!(
                 "the KDC recently rejected the key of {}. Ottla will retry when the keytab changes or \
                  sasl.kerberos.min.time.before.relogin has elapsed",
                 self.principal
-            )),
+            )
+            .into()),
         }
     }
 
@@ -156,7 +159,7 @@ impl KerberosClient {
 }
 
 impl KdcExchange<'_> {
-    pub fn as_response(&self, keytab: &Keytab, response: &[u8]) -> Result<AsResponse, String> {
+    pub fn as_response(&self, keytab: &Keytab, response: &[u8]) -> Result<AsResponse, KerberosError> {
         if matches!(kdc_error_code(response), Some(CLIENT_REVOKED | PREAUTHENTICATION_FAILED)) {
             keytab.rejected_ms.store(self.now_ms, Ordering::Relaxed);
         }
@@ -168,11 +171,11 @@ impl KdcExchange<'_> {
             return Ok(AsResponse::PreauthenticationRequired(usable.ok_or(why)?));
         }
         let key = |part: &EncryptedData<'_>| Some(keytab.key(part.encryption_type, part.key_version)?.0);
-        self.ticket(AS_REQUEST + 1, response, 3, &key).map(AsResponse::Ticket)
+        Ok(self.ticket(AS_REQUEST + 1, response, 3, &key).map(AsResponse::Ticket)?)
     }
 
-    pub fn tgs_response(&self, granting: &KerberosTicket, response: &[u8]) -> Result<KerberosTicket, String> {
-        self.ticket(TGS_REQUEST + 1, response, 8, &|_| Some(granting.key.clone()))
+    pub fn tgs_response(&self, granting: &KerberosTicket, response: &[u8]) -> Result<KerberosTicket, KerberosError> {
+        Ok(self.ticket(TGS_REQUEST + 1, response, 8, &|_| Some(granting.key.clone()))?)
     }
 
     fn body(&self, client: Option<&KerberosName>, encryption_types: &[i64]) -> Vec<u8> {
@@ -250,7 +253,7 @@ impl KerberosTicket {
 }
 
 impl KerberosLogin {
-    pub fn new(ticket: &KerberosTicket, now_ms: i64) -> Result<KerberosLogin, String> {
+    pub fn new(ticket: &KerberosTicket, now_ms: i64) -> Result<KerberosLogin, KerberosError> {
         let mut subkey = vec![0; ticket.key.0.key().len()];
         let encryption_type = ticket.key.encryption_type();
         aws_lc_rs::rand::fill(&mut subkey).map_err(|_| "cannot generate a random key")?;
@@ -266,7 +269,7 @@ impl KerberosLogin {
     }
 
     /// The response to the broker's offer of security layers.
-    pub fn last_token(&self, offer: &[u8]) -> Result<Vec<u8>, String> {
+    pub fn last_token(&self, offer: &[u8]) -> Result<Vec<u8>, KerberosError> {
         match TokenSender::Broker.unwrap(&self.key, offer).as_deref() {
             Some([layers, _, _, _]) if layers & NO_SECURITY_LAYER != 0 => {
                 Ok(TokenSender::Client.wrap(&self.key, self.sequence, &[NO_SECURITY_LAYER, 0, 0, 0]))

@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 
 use super::ciphers::{CipherKey, encryption_type_name};
 use super::names::KerberosName;
+use crate::kerberos::KerberosError;
 use crate::material::ReadFile;
 
 /// Unauthenticated clients can cause the file to be read, but not more often than this.
@@ -48,7 +49,7 @@ impl Keytab {
     }
 
     /// Reads the file again. Returns true if the keys have changed.
-    pub fn reload(&self, read_file: ReadFile<'_>) -> Result<bool, String> {
+    pub fn reload(&self, read_file: ReadFile<'_>) -> Result<bool, KerberosError> {
         let _reading = self.reading.lock();
         let keys = read_file(&self.path).map_err(|why| why.to_string()).and_then(|bytes| self.keys_in(&bytes));
         let keys = Arc::new(keys.map_err(|why| format!("keytab {}: {why}", self.path))?);

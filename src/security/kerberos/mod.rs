@@ -41,3 +41,8 @@ pub use ticket_cache::cached_ticket;
 
 /// The name of the mechanism in settings and handshakes.
 pub const GSSAPI: &str = "GSSAPI";
+
+ottla_base::message_error! {
+    /// Why a keytab, a ticket or an exchange with the KDC or a server could not be used.
+    pub struct KerberosError;
+}

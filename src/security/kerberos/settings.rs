@@ -123,7 +123,7 @@ impl<'a> KerberosModule<'a> {
             _ => name,
         };
         let bytes = (self.around.read_file)(path).map_err(|why| format!("{why}. Run kinit, or set KRB5CCNAME"));
-        let ticket = bytes.and_then(|bytes| cached_ticket(&bytes));
+        let ticket = bytes.and_then(|bytes| Ok(cached_ticket(&bytes)?));
         let client = ticket.map_err(|why| format!("credential cache {path}: {why}"))?.client;
         match self.principal()? {
             Some(wanted) if !wanted.eq_ignore_case(&client) => {

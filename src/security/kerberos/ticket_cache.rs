@@ -5,6 +5,7 @@ use bytes::Buf;
 use super::ciphers::CipherKey;
 use super::initiator::KerberosTicket;
 use super::names::KerberosName;
+use crate::kerberos::KerberosError;
 
 struct CacheEntry<'a> {
     client: KerberosName,
@@ -15,7 +16,7 @@ struct CacheEntry<'a> {
 }
 
 /// The longest-lasting ticket-granting ticket of the cache's default principal. It may have expired.
-pub fn cached_ticket(bytes: &[u8]) -> Result<KerberosTicket, String> {
+pub fn cached_ticket(bytes: &[u8]) -> Result<KerberosTicket, KerberosError> {
     let (client, entries) = entries(bytes).ok_or("not a credential cache (format version 4)")?;
     let service = KerberosName::ticket_granting(&client.realm);
     let granting = entries.into_iter().filter(|entry| entry.client == client && entry.service == service);

@@ -16,6 +16,11 @@ use crate::dirs::DataDir;
 use crate::engine::link_snapshot;
 use ottla_base::meta_store::MetaStore;
 
+ottla_base::message_error! {
+    /// Why a backup could not be started in its destination.
+    pub struct StagingError;
+}
+
 /// The hard links of one backup. Dropping it calls [`StagedBackup::release`].
 pub struct StagedBackup {
     pub(super) directories: Vec<Arc<DataDir>>,
@@ -41,7 +46,7 @@ pub(super) struct StagedFile {
 
 impl StagedBackup {
     /// Links the records, and then the metadata, which is therefore never older. Blocking.
-    pub fn create(directories: &[Arc<DataDir>], metadata: &dyn MetaStore) -> Result<StagedBackup, String> {
+    pub fn create(directories: &[Arc<DataDir>], metadata: &dyn MetaStore) -> Result<StagedBackup, StagingError> {
         let mut staged = StagedBackup {
             directories: directories.to_vec(),
             files: Vec::new(),

@@ -29,6 +29,11 @@ const FAILED: &str = "records/rows.failed";
 const QUARANTINE: &str = "damaged-records";
 const REPLACED: &str = "replaced";
 
+ottla_base::message_error! {
+    /// Why a data directory could not be opened, even after a repair.
+    pub struct OpenDirectoryError;
+}
+
 /// The decision about records that were set aside.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum QuarantineDecision {
@@ -40,7 +45,12 @@ pub enum QuarantineDecision {
 
 /// Opens a directory, and repairs its index if necessary. With `has_peers`, records that cannot be opened are set
 /// aside, and the directory starts empty. Blocking.
-pub fn open_repaired(env: &Env, locked: &LockedDir, options: &DirOptions, has_peers: bool) -> Result<DataDir, String> {
+pub fn open_repaired(
+    env: &Env,
+    locked: &LockedDir,
+    options: &DirOptions,
+    has_peers: bool,
+) -> Result<DataDir, OpenDirectoryError> {
     let path = &locked.path;
     let mut outcome = open_checked(env, locked, options);
     if let Some(why) = outcome.as_ref().err().filter(|why| is_salvageable(why)) {
@@ -50,7 +60,7 @@ pub fn open_repaired(env: &Env, locked: &LockedDir, options: &DirOptions, has_pe
             Err(reason)
                 if ["No space left", "quota exceeded", "Input/output error"].iter().any(|it| reason.contains(it)) =>
             {
-                return Err(format!("{why}; cannot rebuild the index: {reason}"));
+                return Err(format!("{why}; cannot rebuild the index: {reason}").into());
             }
             Err(_) => {}
         }
@@ -64,9 +74,9 @@ pub fn open_repaired(env: &Env, locked: &LockedDir, options: &DirOptions, has_pe
                 path = %path.display(), reason = why, moved_to,
                 "cannot open the records in a log directory, re-replicating its partitions"
             );
-            DataDir::open(env, locked, options)
+            Ok(DataDir::open(env, locked, options)?)
         }
-        outcome => outcome,
+        outcome => Ok(outcome?),
     }
 }
 

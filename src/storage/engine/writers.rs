@@ -107,7 +107,7 @@ fn finish(write_queue: &WriteQueue, store: &Store) {
 impl WriterThreads {
     fn run_supervised(self: &Arc<Self>) {
         if let Err(why) = run_critical(&self.env, "disk writer", || self.run()) {
-            self.write_queue.fail_with(StorageFailure(why));
+            self.write_queue.fail_with(StorageFailure(why.into()));
         }
     }
 

@@ -33,6 +33,11 @@ const UNKNOWN_BYTES: u64 = 1 << 20;
 /// An inspection reads this far past a suspect range, because a reader that failed knows only where it began.
 const LOOKAHEAD_BYTES: u64 = 2 << 20;
 
+ottla_base::message_error! {
+    /// Why batches from another replica could not replace the damaged ones.
+    pub struct SpliceError;
+}
+
 /// Adjacent batches that cannot be read.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DamagedExtent {
@@ -194,7 +199,7 @@ impl LogSnapshot {
     }
 
     /// Prepares to replace `extent` with the plaintext `batches`. Blocking.
-    pub fn splice(&self, extent: &DamagedExtent, batches: &[Bytes]) -> Result<Splice, String> {
+    pub fn splice(&self, extent: &DamagedExtent, batches: &[Bytes]) -> Result<Splice, SpliceError> {
         let key_id = self.cipher.wanted_key_id().map_err(|error| error.to_string())?;
         let store = |batch: &Bytes| {
             let stored = self.cipher.store(batch).map_err(|error| error.to_string())?;
@@ -248,7 +253,7 @@ impl Splice {
         self,
         log: &mut PartitionLog,
         done: impl FnOnce(Result<(), StorageFailure>) + Send + 'static,
-    ) -> Result<(), String> {
+    ) -> Result<(), SpliceError> {
         let Splice { offsets, batches, key_id, growth, spent_markers } = self;
         log.home.check_space(AppendOrigin::Coordinator).map_err(|_| "the disk is full")?;
         if log.cipher().wanted_key_id().ok() != Some(key_id) {
@@ -285,7 +290,7 @@ impl Splice {
             }
         }
         log.home.tail.forget_below(log.number, offsets.end);
-        log.home.engine.submit(write.when_done(done)).map_err(|failure| failure.0)
+        Ok(log.home.engine.submit(write.when_done(done)).map_err(|failure| failure.0)?)
     }
 }
 

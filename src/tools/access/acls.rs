@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use super::error::AccessError;
 use super::propagation::await_propagation;
+use crate::error::ToolError;
 use ottla_client::{ClientError, KafkaClient};
 use ottla_security::acl::{
     Acl, AclFilter, AclRule, CLUSTER_NAME, NameMatch, Operation, PatternType, Permission, ResourcePattern,
@@ -119,16 +120,17 @@ pub fn grants_of<'a>(acls: impl IntoIterator<Item = &'a Acl>) -> Vec<AclGrant> {
 }
 
 /// Rejects an ACL that a broker would store, but that would not have the effect it appears to have.
-pub fn check_new_acl(acl: &Acl) -> Result<(), String> {
+pub fn check_new_acl(acl: &Acl) -> Result<(), ToolError> {
     let Acl { pattern, rule: AclRule { principal, operation, .. } } = acl;
     let Some((kind, _)) = principal.split_once(':').filter(|(kind, name)| !kind.is_empty() && !name.is_empty()) else {
-        return Err(format!("Invalid principal '{principal}': expected User:name, Role:name or Group:name"));
+        return Err(format!("Invalid principal '{principal}': expected User:name, Role:name or Group:name").into());
     };
     let known = [USER, GROUP, ROLE, REDPANDA_ROLE, MEMBERS].into_iter().find(|known| known.eq_ignore_ascii_case(kind));
     if let Some(known) = known.filter(|known| *known != kind) {
         return Err(format!(
             "Principal '{principal}' would not match any client: the type is case-sensitive and must be {known}"
-        ));
+        )
+        .into());
     }
     let word = resource_type_name(pattern.resource_type);
     let possible = pattern.resource_type.operations();
@@ -138,35 +140,40 @@ pub fn check_new_acl(acl: &Acl) -> Result<(), String> {
         return Err(format!(
             "Operation {operation} does not apply to a {word}: expected {} or all",
             possible.join(", ")
-        ));
+        )
+        .into());
     }
     let is_every = pattern.pattern_type == PatternType::Literal && pattern.name == WILDCARD;
     match pattern.name.as_str() {
-        "" => Err(format!("The {word} name is empty. Use * to match all names")),
+        "" => Err(format!("The {word} name is empty. Use * to match all names").into()),
         name if name.ends_with(WILDCARD) && !is_every => Err(format!(
             "The * in '{name}' would be matched literally. Specify a prefix without *, or use * alone to match all \
              names"
-        )),
-        _ => check_acl(acl),
+        )
+        .into()),
+        _ => Ok(check_acl(acl)?),
     }
 }
 
 /// Normalizes an ACL's host to the form that a broker compares: `*`, an address in Java's format, or a CIDR range.
-pub fn parse_host(text: &str) -> Result<String, String> {
+pub fn parse_host(text: &str) -> Result<String, ToolError> {
     match text.parse() {
         Ok(address) => Ok(java_address(address)),
         Err(_) if text == WILDCARD || text.contains('/') && is_host(text) => Ok(text.to_owned()),
-        Err(_) => Err(format!("Invalid host '{text}': expected an IP address, a CIDR range such as 10.0.0.0/8, or *")),
+        Err(_) => {
+            Err(format!("Invalid host '{text}': expected an IP address, a CIDR range such as 10.0.0.0/8, or *").into())
+        }
     }
 }
 
 /// Parses an operation written as `describe-configs`, `DescribeConfigs` or `DESCRIBE_CONFIGS`.
-pub fn parse_operation(text: &str) -> Result<Operation, String> {
+pub fn parse_operation(text: &str) -> Result<Operation, ToolError> {
     let letters = |text: &str| text.trim().replace(['-', '_'], "").to_ascii_uppercase();
     let mut all = Operation::ALL_VALUES.iter().copied();
     let words: Vec<String> = all.clone().map(operation_word).collect();
-    all.find(|operation| letters(operation.name()) == letters(text))
-        .ok_or_else(|| format!("unknown operation: expected one of {}", words.join(", ")))
+    Ok(all
+        .find(|operation| letters(operation.name()) == letters(text))
+        .ok_or_else(|| format!("unknown operation: expected one of {}", words.join(", ")))?)
 }
 
 /// The display name of an operation, such as `describe-configs`.
@@ -198,7 +205,7 @@ mod tests {
     fn an_acl_that_would_match_nothing_is_refused() {
         let why = |principal, operation, pattern_type, name: &str| {
             let pattern = ResourcePattern { resource_type: ResourceType::Topic, pattern_type, name: name.into() };
-            check_new_acl(&allow_acl(principal, operation, &pattern)).err().unwrap_or_default()
+            check_new_acl(&allow_acl(principal, operation, &pattern)).err().map(String::from).unwrap_or_default()
         };
         let read = Operation::Read;
         let literal = PatternType::Literal;

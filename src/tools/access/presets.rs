@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use super::acls::{allow_acl, check_new_acl, cluster_pattern, resource_type_name};
+use crate::error::ToolError;
 use ottla_security::acl::Operation::{
     self, All, Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Read, Write,
 };
@@ -133,11 +134,11 @@ pub const PRESETS: &[RolePreset] = &[
 impl RolePreset {
     /// The preset with this name or alias. Case-sensitive, because Confluent's `Operator` has far fewer permissions
     /// than `operator`.
-    pub fn named(name: &str) -> Result<&'static RolePreset, String> {
-        PRESETS.iter().find(|preset| preset.name == name || preset.aliases.contains(&name)).ok_or_else(|| {
+    pub fn named(name: &str) -> Result<&'static RolePreset, ToolError> {
+        Ok(PRESETS.iter().find(|preset| preset.name == name || preset.aliases.contains(&name)).ok_or_else(|| {
             let names: Vec<&str> = PRESETS.iter().map(|preset| preset.name).collect();
             format!("Unknown preset '{name}': expected one of {}", names.join(", "))
-        })
+        })?)
     }
 
     /// True if a role of this preset applies to the whole cluster and takes no resource names.
@@ -156,14 +157,15 @@ impl RolePreset {
     }
 
     /// The ACLs of a role. Rejects a scope that lacks a required resource, or has one that would be ignored.
-    pub fn acls(&self, role: &str, scope: &RoleScope) -> Result<BTreeSet<Acl>, String> {
+    pub fn acls(&self, role: &str, scope: &RoleScope) -> Result<BTreeSet<Acl>, ToolError> {
         check_role_name(role)?;
         let preset = self.name;
         let principal = format!("{ROLE}:{role}");
         if self.is_cluster_wide() && !(scope.prefixes.is_empty() && scope.names.is_empty()) {
             return Err(format!(
                 "The {preset} preset applies to the whole cluster and does not accept prefixes or resource names"
-            ));
+            )
+            .into());
         }
         let mut acls = BTreeSet::new();
         for (resource_type, operations) in self.rights() {
@@ -172,10 +174,11 @@ impl RolePreset {
             if patterns.is_empty() && self.needs.contains(&resource_type) {
                 return Err(format!(
                     "The {preset} preset requires a prefix or a {word} name. Use * to match all names"
-                ));
+                )
+                .into());
             }
             if operations.is_empty() && scope.names.iter().any(|(named, _)| *named == resource_type) {
-                return Err(format!("Remove the {word} name: the {preset} preset grants no {word} permissions"));
+                return Err(format!("Remove the {word} name: the {preset} preset grants no {word} permissions").into());
             }
             for pattern in &patterns {
                 acls.extend(operations.iter().map(|operation| allow_acl(&principal, *operation, pattern)));
@@ -206,7 +209,7 @@ mod tests {
     fn acls(preset: &str, prefixes: &[&str], names: &[(ResourceType, &str)]) -> Result<BTreeSet<Acl>, String> {
         let prefixes = prefixes.iter().map(|prefix| prefix.to_string()).collect();
         let names = names.iter().map(|(resource_type, name)| (*resource_type, name.to_string())).collect();
-        RolePreset::named(preset)?.acls("r", &RoleScope { prefixes, names })
+        Ok(RolePreset::named(preset)?.acls("r", &RoleScope { prefixes, names })?)
     }
 
     #[test]

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use crate::error::ToolError;
 use crate::quantities::parse_size_per_second;
 use ottla_admin::balancing::BalancingReport;
 
 /// Parses a rate such as `50000`, `20MB`, `1.5 GiB/s` or `20Mi` into bytes per second, ignoring case.
-pub fn parse_rate(text: &str) -> Result<u64, String> {
+pub fn parse_rate(text: &str) -> Result<u64, ToolError> {
     match parse_size_per_second(text) {
         None => Err("expected bytes per second, such as 500KB, 20MB or 1.5GiB".into()),
         Some(0) => Err("the rate is too low: expected at least 1 byte per second".into()),

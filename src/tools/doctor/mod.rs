@@ -12,6 +12,7 @@ use std::time::Duration;
 use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest};
 use kafka_protocol::protocol::StrBytes;
 
+use crate::error::ToolError;
 use ottla_base::error::ErrorCode;
 use ottla_client::{Address, BrokerAddress, ClientError, Connector, Destination, KafkaClient, PeerRequestError};
 pub use report::ProbeReport;
@@ -35,14 +36,14 @@ type AdvertisedVersions = BTreeMap<i16, (i16, i16)>;
 type BrokerFeatures = BTreeMap<String, (i16, i16, Option<i16>)>;
 
 /// Probes a broker. The error says why it cannot be reached.
-pub async fn probe(connector: &Connector, target: &Target) -> Result<ProbeReport, String> {
+pub async fn probe(connector: &Connector, target: &Target) -> Result<ProbeReport, ToolError> {
     let client = KafkaClient::routed_by(BrokerAddress::from(target.address.clone()), connector.clone(), CLIENT_ID);
     let client = client.with_request_timeout(TIMEOUT);
     let (served, features) = versions(&client, &target.address).await?;
     // A SASL listener responds to ApiVersions, but closes the connection on any other request.
     let nothing = MetadataRequest::default().with_topics(Some(Vec::new()));
     if let Err(ClientError::NoResponse { .. }) = client.send(Destination::Any, 1..=9, &nothing).await {
-        return Err(format!("{} did not respond to a Metadata request. {SECURITY_HINT}", target.address));
+        return Err(format!("{} did not respond to a Metadata request. {SECURITY_HINT}", target.address).into());
     }
     let apis = report::compare(&served);
     let (checks, cluster, replicas) = Default::default();

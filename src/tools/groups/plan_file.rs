@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::reset::ResetPlan;
+use crate::error::ToolError;
 use ottla_base::ids::Offset;
 use ottla_client::PartitionName;
 
@@ -25,7 +26,7 @@ pub fn write_plans(plans: &[ResetPlan], with_groups: bool) -> String {
 pub fn read_plans(
     text: &str,
     only_group: Option<&str>,
-) -> Result<BTreeMap<String, BTreeMap<PartitionName, Offset>>, String> {
+) -> Result<BTreeMap<String, BTreeMap<PartitionName, Offset>>, ToolError> {
     let mut plans: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
     let lines = (1..).zip(text.trim_start_matches('\u{feff}').lines().map(str::trim));
     for (number, line) in lines.filter(|(_, line)| !line.is_empty()) {
@@ -69,7 +70,7 @@ mod tests {
         let plans = read_plans(&format!("\u{feff}t,0,5\r\n\r\n{},\"t\", 1 ,6", quoted(odd)), Some("g")).unwrap();
         assert_eq!(plans["g"], [(PartitionName::new("t", 0), 5)].into());
         assert_eq!(plans[odd], [(PartitionName::new("t", 1), 6)].into());
-        assert_eq!(read_plans("g,t,0,5\nt,0,5", None).unwrap_err(), "line 2: expected group,topic,partition,offset");
-        assert_eq!(read_plans("\nt,x,5", Some("g")).unwrap_err(), "line 2: expected topic,partition,offset");
+        assert_eq!(read_plans("g,t,0,5\nt,0,5", None).unwrap_err().0, "line 2: expected group,topic,partition,offset");
+        assert_eq!(read_plans("\nt,x,5", Some("g")).unwrap_err().0, "line 2: expected topic,partition,offset");
     }
 }

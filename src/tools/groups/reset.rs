@@ -11,6 +11,7 @@ use serde::Serialize;
 use super::choice::{TopicSelector, find_topic_by_name};
 use super::failure::GroupChangeError;
 use super::idle::IdleGroup;
+use crate::error::ToolError;
 use crate::records::LogPosition;
 use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
 use ottla_base::phrases::counted;
@@ -127,7 +128,7 @@ pub async fn apply_reset(
 
 impl ResetTarget {
     /// Parses `earliest`, `latest`, an offset, a time, or a duration before `now_ms`, as `ottla consume` does.
-    pub fn position(text: &str, now_ms: WallMillis) -> Result<ResetTarget, String> {
+    pub fn position(text: &str, now_ms: WallMillis) -> Result<ResetTarget, ToolError> {
         Ok(match LogPosition::parse(text, now_ms)? {
             LogPosition::Start => ResetTarget::Earliest,
             LogPosition::End => ResetTarget::Latest,

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use kafka_protocol::messages::DescribeClusterRequest;
 
+use crate::error::ToolError;
 use ottla_client::{Address, BrokerAddress, ClientError, Connector, Destination, KafkaClient, Refusal, RetryPolicy};
 
 pub(super) const CLIENT_ID: &str = "ottla-tools";
@@ -21,8 +22,8 @@ pub struct Entry {
 
 impl Entry {
     /// Connects to the first address that responds. Retries until `timeout`, unless authentication fails.
-    pub async fn find(connector: &Connector, bootstrap: &[Address], timeout: Duration) -> Result<Entry, String> {
-        Entry::reach(connector, bootstrap, timeout).await.map_err(|failure| failure.to_string())
+    pub async fn find(connector: &Connector, bootstrap: &[Address], timeout: Duration) -> Result<Entry, ToolError> {
+        Ok(Entry::reach(connector, bootstrap, timeout).await.map_err(|failure| failure.to_string())?)
     }
 
     /// Like [`Entry::find`], but the error kind is `PermissionDenied` if authentication failed.
@@ -48,14 +49,14 @@ impl Entry {
     }
 
     /// The id of the cluster.
-    pub async fn cluster_id(&self) -> Result<String, String> {
+    pub async fn cluster_id(&self) -> Result<String, ToolError> {
         let response = self.client.metadata(Some(&[])).await?;
         Ok(response.cluster_id.map(|id| id.to_string()).unwrap_or_default())
     }
 
     /// For an entry that is a controller, returns a client for controller `id` (by default the active one) and the
     /// cluster ID.
-    pub async fn controller(&self, connector: &Connector, id: Option<i32>) -> Result<(KafkaClient, String), String> {
+    pub async fn controller(&self, connector: &Connector, id: Option<i32>) -> Result<(KafkaClient, String), ToolError> {
         let request = DescribeClusterRequest::default().with_endpoint_type(CONTROLLERS);
         let client = self.client.with_retries(RetryPolicy::DEFAULT);
         let found = client.call(Destination::Any, 1..=1, &request, |response| {

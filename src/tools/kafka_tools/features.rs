@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use kafka_protocol::messages::ApiVersionsRequest;
 
 use super::entry::CLIENT_ID;
+use crate::error::ToolError;
 use ottla_client::{Destination, KafkaClient, Refusal, text};
 use ottla_offline::features::version_name;
 
 /// One line for each feature that the node at `to` supports, sorted by name.
-pub async fn describe_features(client: &KafkaClient, to: Destination<'_>) -> Result<Vec<String>, String> {
+pub async fn describe_features(client: &KafkaClient, to: Destination<'_>) -> Result<Vec<String>, ToolError> {
     let request = ApiVersionsRequest::default()
         .with_client_software_name(text(CLIENT_ID))
         .with_client_software_version(text(env!("CARGO_PKG_VERSION")));

@@ -4,12 +4,13 @@ use kafka_protocol::messages::DescribeLogDirsRequest;
 use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use serde_json::Value;
 
+use crate::error::ToolError;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
 use ottla_client::{Destination, KafkaClient, Refusal};
 
 /// The JSON that describes the log directories of `brokers`. If `topics` is empty, it lists the replicas of all topics.
-pub async fn describe_log_dirs(client: &KafkaClient, brokers: &[i32], topics: &[&str]) -> Result<String, String> {
+pub async fn describe_log_dirs(client: &KafkaClient, brokers: &[i32], topics: &[&str]) -> Result<String, ToolError> {
     let request = DescribeLogDirsRequest::default().with_topics(None);
     let mut described = Vec::new();
     for &broker in brokers {

@@ -6,6 +6,7 @@ use std::ops::RangeInclusive;
 use regex::Regex;
 
 use super::topics::whole_name_regex;
+use crate::error::ToolError;
 use ottla_client::{IsolationLevel, KafkaClient, PartitionName};
 
 const EVERY_PARTITION: RangeInclusive<i32> = 0..=i32::MAX;
@@ -26,7 +27,7 @@ pub struct OffsetListing {
 
 impl PartitionRule {
     /// The rules of `--topic` and `--partitions`. An empty list selects every partition.
-    pub fn of_topic(pattern: &str, partitions: &str) -> Result<Vec<PartitionRule>, String> {
+    pub fn of_topic(pattern: &str, partitions: &str) -> Result<Vec<PartitionRule>, ToolError> {
         let topics = whole_name_regex(pattern)?;
         if partitions.is_empty() {
             return Ok(vec![PartitionRule { topics, partitions: EVERY_PARTITION }]);
@@ -43,7 +44,7 @@ impl PartitionRule {
     }
 
     /// One rule of `--topic-partitions`: `orders`, `orders:1`, `orders:0-3` (without 3), `orders:5-` or `:-3`.
-    pub fn parse(rule: &str) -> Result<PartitionRule, String> {
+    pub fn parse(rule: &str) -> Result<PartitionRule, ToolError> {
         let (pattern, range) = rule.split_once(':').unwrap_or((rule, ""));
         let partitions = partition_range(range).ok_or_else(|| format!("Invalid rule specification: {rule}"))?;
         Ok(PartitionRule { topics: whole_name_regex(if pattern.is_empty() { ".*" } else { pattern })?, partitions })
@@ -56,7 +57,7 @@ pub async fn list_offsets(
     rules: &[PartitionRule],
     time: i64,
     without_internal: bool,
-) -> Result<OffsetListing, String> {
+) -> Result<OffsetListing, ToolError> {
     let mut times = BTreeMap::new();
     let topics = client.describe_topics(None, false).await?;
     for topic in topics.iter().filter(|topic| !(without_internal && topic.is_internal)) {
@@ -67,7 +68,7 @@ pub async fn list_offsets(
         }
     }
     if times.is_empty() {
-        return Err("Could not match any topic-partitions with the specified filters".to_owned());
+        return Err("Could not match any topic-partitions with the specified filters".to_owned().into());
     }
     // Kafka's tool sorts by the text of the name, so partition 10 comes before partition 2.
     let mut lines = BTreeMap::new();

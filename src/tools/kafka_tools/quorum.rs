@@ -4,6 +4,7 @@ use kafka_protocol::messages::DescribeQuorumRequest;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use kafka_protocol::messages::describe_quorum_response::{self as response, Listener, Node, ReplicaState};
 
+use crate::error::ToolError;
 use ottla_base::ids::KafkaUuid;
 use ottla_client::{Address, Destination, KafkaClient, Refusal, text};
 
@@ -20,7 +21,7 @@ pub struct QuorumReport {
 
 impl QuorumReport {
     /// Retries until the quorum has a leader. Requires Describe on the cluster.
-    pub async fn fetch(client: &KafkaClient) -> Result<QuorumReport, String> {
+    pub async fn fetch(client: &KafkaClient) -> Result<QuorumReport, ToolError> {
         let topic = TopicData::default().with_topic_name(text("__cluster_metadata").into());
         let topics = vec![topic.with_partitions(vec![PartitionData::default()])];
         let request = DescribeQuorumRequest::default().with_topics(topics);

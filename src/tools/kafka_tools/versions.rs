@@ -4,6 +4,7 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use super::entry::{Entry, client_of, message_of};
+use crate::error::ToolError;
 use ottla_client::{Address, Connector, Destination};
 use ottla_wire::schema::api_name;
 
@@ -11,7 +12,7 @@ use ottla_wire::schema::api_name;
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Queries every registered broker at its advertised address, and formats the responses.
-pub async fn api_versions(connector: &Connector, entry: &Entry) -> Result<String, String> {
+pub async fn api_versions(connector: &Connector, entry: &Entry) -> Result<String, ToolError> {
     let mut said = String::new();
     for broker in entry.client.metadata(Some(&[])).await?.brokers {
         let address = Address { host: broker.host.to_string(), port: u16::try_from(broker.port).unwrap_or(0) };

@@ -2,6 +2,7 @@
 
 use regex::Regex;
 
+use crate::error::ToolError;
 use ottla_admin::mirrors::TopicPatterns;
 
 /// Topic patterns that have been validated as regular expressions.
@@ -12,7 +13,7 @@ pub struct MirrorTopicFilter {
 }
 
 impl MirrorTopicFilter {
-    pub fn new(patterns: TopicPatterns) -> Result<MirrorTopicFilter, String> {
+    pub fn new(patterns: TopicPatterns) -> Result<MirrorTopicFilter, ToolError> {
         let compile = |flag: &str, patterns: &[String]| -> Result<Vec<Regex>, String> {
             let whole = |pattern: &String| {
                 // Validate the pattern on its own first, since a pattern such as `a)|(b` would break out of the
@@ -41,18 +42,19 @@ impl MirrorTopicFilter {
     }
 
     /// Fails unless each pattern matches one of the `chosen` topics. `of` names their origin in the error message.
-    pub fn check<'a>(&self, chosen: impl Iterator<Item = &'a str> + Clone, of: &str) -> Result<(), String> {
+    pub fn check<'a>(&self, chosen: impl Iterator<Item = &'a str> + Clone, of: &str) -> Result<(), ToolError> {
         let but = if self.exclude.is_empty() { "" } else { " after applying --exclude" };
         for (pattern, regex) in self.patterns.include.iter().zip(&self.include) {
             if !chosen.clone().any(|topic| regex.is_match(topic)) {
                 return Err(format!(
                     "No topic in {of} matches {pattern:?}{but}. The pattern must match the whole topic name"
-                ));
+                )
+                .into());
             }
         }
         match self.exclude.is_empty() || chosen.count() > 0 {
             true => Ok(()),
-            false => Err(format!("No topics remain in {of} after applying --exclude")),
+            false => Err(format!("No topics remain in {of} after applying --exclude").into()),
         }
     }
 }
@@ -65,7 +67,7 @@ mod tests {
         let [include, exclude] = [include, exclude].map(|list| list.iter().map(|it| (*it).to_owned()).collect());
         let choice = MirrorTopicFilter::new(TopicPatterns { include, exclude })?;
         let topics = Vec::from_iter(["orders", "orders-2", "pay"].into_iter().filter(|topic| choice.has(topic)));
-        choice.check(topics.iter().copied(), "m").map(|()| topics)
+        Ok(choice.check(topics.iter().copied(), "m").map(|()| topics)?)
     }
 
     #[test]

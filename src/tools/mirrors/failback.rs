@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use super::following::MirrorStatusPoller;
 use super::words;
+use crate::error::ToolError;
 use crate::records::{StoredRecordRef, write_json_line};
 use ottla_admin::mirrors::{FailbackPhase, MirrorDetails, MirroredTopicStatus};
 use ottla_base::ids::{Offset, ProducerId};
@@ -25,7 +26,7 @@ pub async fn await_diverged(
     client: &KafkaClient,
     (mirror, topics): (&str, &BTreeSet<String>),
     waits_for: &mut String,
-) -> Result<DivergedOffsets, String> {
+) -> Result<DivergedOffsets, ToolError> {
     let mut watch = MirrorStatusPoller::new(client, mirror);
     loop {
         let facts = watch.next(drop).await?;
@@ -56,7 +57,7 @@ pub async fn await_truncated(
     client: &KafkaClient,
     (mirror, topics): (&str, &BTreeSet<String>),
     waits_for: &mut String,
-) -> Result<(), String> {
+) -> Result<(), ToolError> {
     let mut watch = MirrorStatusPoller::new(client, mirror);
     loop {
         let facts = watch.next(drop).await?;
@@ -64,7 +65,7 @@ pub async fn await_truncated(
             Vec::from_iter(facts.topics.iter().filter(|it| it.failback.is_some() && topics.contains(&it.name)));
         let mut partitions = running.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (&topic.name, it)));
         if let Some((topic, why)) = partitions.clone().find_map(|(topic, it)| Some((topic, it.failure.as_ref()?))) {
-            return Err(format!("Failback of {topic} failed. {}", why.trim_end_matches('.')));
+            return Err(format!("Failback of {topic} failed. {}", why.trim_end_matches('.')).into());
         }
         if running.is_empty() {
             return Ok(());
@@ -87,7 +88,7 @@ pub async fn save_diverged(
     client: &KafkaClient,
     diverged: &DivergedOffsets,
     out: &mut dyn Write,
-) -> Result<u64, String> {
+) -> Result<u64, ToolError> {
     let mut count = 0;
     for (name, (aborted_from, diverged)) in diverged {
         let offsets = &(diverged.start.min(*aborted_from)..diverged.end);

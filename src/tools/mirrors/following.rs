@@ -7,6 +7,7 @@ use tokio::time::Instant;
 
 use super::commands::explain_error;
 use super::words;
+use crate::error::ToolError;
 use ottla_admin::mirrors::{MirrorDetails, MirrorNotice, MirrorState};
 use ottla_base::ids::Offset;
 use ottla_client::{KafkaClient, RetryPolicy, is_retriable};
@@ -52,7 +53,7 @@ impl MirrorCutover<'_> {
         &self,
         client: &KafkaClient,
         mut show: impl FnMut(&str, Option<String>),
-    ) -> Result<MirrorDetails, String> {
+    ) -> Result<MirrorDetails, ToolError> {
         let env = client.env();
         let mut watch = MirrorStatusPoller::new(client, self.mirror);
         let mut known_from = env.now() + COMMAND_DELAY;
@@ -67,7 +68,8 @@ impl MirrorCutover<'_> {
                         "The cutover was cancelled by another command: the state of topic {} is now {}",
                         topic.name,
                         topic.state.word()
-                    ));
+                    )
+                    .into());
                 }
                 (None, Some(_)) => known_from = env.now(),
                 (None, None) if !self.covers_all_topics || mirror.started.is_empty() => return Ok(mirror),
@@ -86,7 +88,7 @@ pub async fn await_start(
     mirror: &str,
     topics: &BTreeSet<String>,
     timeout: Duration,
-) -> Result<(MirrorDetails, Vec<String>), String> {
+) -> Result<(MirrorDetails, Vec<String>), ToolError> {
     let env = client.env();
     let mut watch = MirrorStatusPoller::new(client, mirror);
     let mut last = MirrorDetails::default();

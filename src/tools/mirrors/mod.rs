@@ -10,6 +10,6 @@ mod following;
 pub mod words;
 
 pub use choice::MirrorTopicFilter;
-pub use commands::{delete, find, give, look, recover};
+pub use commands::{delete, fetch_status, find, recover, send_action};
 pub use failback::{DivergedOffsets, await_diverged, await_truncated, save_diverged};
 pub use following::{MirrorCutover, await_start};

@@ -16,6 +16,7 @@ use super::printer::{PrintEnd, RecordPrinter};
 use super::ranges::RangePlan;
 use super::record::StoredRecordRef;
 use super::stop::StopRequest;
+use crate::error::ToolError;
 use ottla_base::env::Env;
 use ottla_base::phrases::counted;
 use ottla_client::{
@@ -78,11 +79,11 @@ impl ConsumeSession {
         client: &KafkaClient,
         plan: &RangePlan,
         warn: fn(&str),
-    ) -> Result<ConsumeEnd, String> {
+    ) -> Result<ConsumeEnd, ToolError> {
         let Some(reader) = self.stop.unless_requested(Box::pin(plan.reader(client))).await else {
             return Ok(ConsumeEnd::Stopped);
         };
-        self.print_all(reader?, warn).await
+        Ok(self.print_all(reader?, warn).await?)
     }
 
     /// Prints the newest record of each key in the ranges, which must have an end. They are read twice, and more often
@@ -92,7 +93,7 @@ impl ConsumeSession {
         client: &KafkaClient,
         plan: &RangePlan,
         warn: fn(&str),
-    ) -> Result<ConsumeEnd, String> {
+    ) -> Result<ConsumeEnd, ToolError> {
         plan.warn_of_hidden(client, warn).await?;
         let mut ranges = plan.stored_ranges(client).await?;
         let mut passes = LatestPasses::new(KEYS_MAX);
@@ -112,7 +113,8 @@ impl ConsumeSession {
                     return Err(format!(
                         "the output is missing {keys}, because records were compacted or deleted while the topic was \
                          being read. Run the command again for a consistent result"
-                    ));
+                    )
+                    .into());
                 }
             }
         }
@@ -155,7 +157,7 @@ impl ConsumeSession {
         [for_group, for_records]: [KafkaClient; 2],
         settings: GroupConsumerSettings,
         topics: TopicSubscription,
-    ) -> Result<ConsumeEnd, String> {
+    ) -> Result<ConsumeEnd, ToolError> {
         let group = settings.group.clone();
         let commits = settings.commits_itself;
         let mut consumer = GroupConsumer::new(for_group, for_records, settings);
@@ -169,7 +171,7 @@ impl ConsumeSession {
                 String::from(error)
             )
         };
-        end.and_then(|end| committed.map(|()| end).map_err(unsaved))
+        Ok(end.and_then(|end| committed.map(|()| end).map_err(unsaved))?)
     }
 
     async fn read_group(&mut self, consumer: &mut GroupConsumer, group: &str) -> Result<ConsumeEnd, String> {

@@ -10,6 +10,7 @@ use regex::bytes::{Regex, RegexBuilder};
 
 use super::json_text::{any_at, any_variant_matches, union_branch, unquoted};
 use super::operand::{ComparedValue, Operand, TypeMismatch, inside_quotes};
+use crate::error::ToolError;
 use ottla_base::ids::WallMillis;
 use ottla_records::Header;
 use ottla_schemas::Framed;
@@ -94,7 +95,7 @@ impl KeyOrValue {
 impl FilterPredicate {
     /// Parses a test. `test` is empty for "contains", or is `regex`, `equals`, `lt`, `le`, `gt` or `ge`. Relative times
     /// are based on `now_ms`.
-    pub fn parse(test: &str, text: &str, now_ms: WallMillis) -> Result<FilterPredicate, String> {
+    pub fn parse(test: &str, text: &str, now_ms: WallMillis) -> Result<FilterPredicate, ToolError> {
         use Ordering::{Equal, Greater, Less};
         let finds = |pattern: &str, ignores_case| {
             let mut builder = RegexBuilder::new(pattern);
@@ -102,7 +103,7 @@ impl FilterPredicate {
                 Ok(compiled) => Ok(FilterPredicate::Finds(compiled)),
                 Err(regex::Error::Syntax(why)) => {
                     let why = why.lines().last().unwrap_or_default().trim_start_matches("error: ");
-                    Err(format!("invalid regular expression: {why}"))
+                    Err(format!("invalid regular expression: {why}").into())
                 }
                 Err(_) => Err(
                     "the compiled regex is too large. Use smaller repetition counts, or replace Unicode classes such \
@@ -113,7 +114,8 @@ impl FilterPredicate {
         };
         let compares = |results| {
             let operand = Operand::parse(text, now_ms);
-            operand.check_ordered().map(|()| FilterPredicate::Compares(operand, results))
+            operand.check_ordered()?;
+            Ok(FilterPredicate::Compares(operand, results))
         };
         match test {
             "" => finds(&regex::escape(text), true),
@@ -168,7 +170,7 @@ impl FilterPredicate {
 
 impl RecordCondition {
     /// Parses a condition. Relative times are based on `now_ms`.
-    pub fn parse(text: &str, now_ms: WallMillis) -> Result<RecordCondition, String> {
+    pub fn parse(text: &str, now_ms: WallMillis) -> Result<RecordCondition, ToolError> {
         let expected = "expected FIELD OPERATOR VALUE, such as 'amount > 100'. The operators are =, !=, <, \
                         <=, >, >=, ~, !~ and contains";
         // In a JSON pointer, a tilde before 0 or 1 is an escape.

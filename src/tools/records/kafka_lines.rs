@@ -7,6 +7,7 @@ use regex::Regex;
 
 use super::layout::{FieldDecoder, LineLayout, PrintedColumn};
 use super::record::OutgoingRecord;
+use crate::error::ToolError;
 use ottla_records::Header;
 
 /// The prefixes of reader and formatter properties. An unknown property with such a prefix is an error. Scripts also
@@ -43,14 +44,14 @@ struct UnreadProperties(BTreeMap<String, String>);
 impl KafkaLineReader {
     /// Creates a reader from its properties. An error names the invalid property. `warn` is called for each property
     /// that is not meant for a reader.
-    pub fn new(properties: BTreeMap<String, String>, warn: fn(&str)) -> Result<KafkaLineReader, String> {
+    pub fn new(properties: BTreeMap<String, String>, warn: fn(&str)) -> Result<KafkaLineReader, ToolError> {
         let mut unread = UnreadProperties(properties);
         let names = ["key.separator", "headers.delimiter", "headers.separator", "headers.key.separator", "null.marker"];
         let defaults = [Some("\t"), Some("\t"), Some(","), Some(":"), None];
         let marks: [_; 5] = std::array::from_fn(|at| unread.0.remove(names[at]).or(defaults[at].map(String::from)));
         for (one, other) in [(1, 2), (1, 3), (2, 3), (4, 0), (4, 2), (4, 1), (4, 3)] {
             if marks[one] == marks[other] {
-                return Err(format!("{} and {} may not be equal", names[one], names[other]));
+                return Err(format!("{} and {} may not be equal", names[one], names[other]).into());
             }
         }
         let [key_end, headers_delimiter, headers_separator, header_key_separator, null_marker] = marks;
@@ -63,7 +64,7 @@ impl KafkaLineReader {
             null_marker,
             ignores_errors: take_bool_property(&mut unread.0, "ignore.error", false),
         };
-        unread.finish(&READER_PREFIXES, "reader", warn).map(|()| reader)
+        Ok(unread.finish(&READER_PREFIXES, "reader", warn).map(|()| reader)?)
     }
 
     pub(super) fn parse(&self, line: &str) -> Result<OutgoingRecord, String> {
@@ -112,7 +113,7 @@ pub fn kafka_layout(
     properties: BTreeMap<String, String>,
     is_terminal: bool,
     warn: fn(&str),
-) -> Result<LineLayout, String> {
+) -> Result<LineLayout, ToolError> {
     let mut unread = UnreadProperties(properties);
     let shown = COLUMNS.into_iter().filter(|(name, _)| take_bool_property(&mut unread.0, name, *name == "print.value"));
     let mut layout = LineLayout::new(shown.map(|(_, column)| column).collect(), is_terminal);
@@ -140,7 +141,7 @@ pub fn kafka_layout(
             )
         })?;
     }
-    unread.finish(&FORMATTER_PREFIXES, "formatter", warn).map(|()| layout)
+    Ok(unread.finish(&FORMATTER_PREFIXES, "formatter", warn).map(|()| layout)?)
 }
 
 /// Removes a boolean property and returns its value. As in Kafka, any value other than true is false.

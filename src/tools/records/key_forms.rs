@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::schema_loader::LoadedSchema;
+use crate::error::ToolError;
 use ottla_schemas::json::Json;
 
 /// Every subset of up to this many optional fields is tried. Further fields are omitted only all at once.
@@ -13,7 +14,7 @@ type KeyFieldPath = Vec<String>;
 
 /// For each schema that the key fits: its bytes with the schema ID, and the bare payload. A field that has its default
 /// value is omitted for the versions that lack it, because their records are read with that default.
-pub fn serialized_keys(schemas: &[Arc<LoadedSchema>], text: &str) -> Result<Vec<[Vec<u8>; 2]>, String> {
+pub fn serialized_keys(schemas: &[Arc<LoadedSchema>], text: &str) -> Result<Vec<[Vec<u8>; 2]>, ToolError> {
     let value = Json::parse(text).ok();
     let given = Vec::from_iter(value.iter().cloned().chain([Json::String(text.to_owned())]));
     let mut forms = Vec::new();

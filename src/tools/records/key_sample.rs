@@ -11,6 +11,7 @@ use super::filter::KeyOrValue;
 use super::ranges::{RangePlan, StoredRanges, read_all};
 use super::record::StoredRecordRef;
 use super::schema_loader::{LoadedSchema, SchemaLoadFailure, SchemaLoader};
+use crate::error::ToolError;
 use ottla_base::env::Env;
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_client::{IsolationLevel, KafkaClient, TopicReaderEvent};
@@ -59,7 +60,7 @@ impl KeySample {
         loader: &SchemaLoader,
         env: &Env,
         topic: &str,
-    ) -> Result<Option<String>, String> {
+    ) -> Result<Option<String>, ToolError> {
         let subject = KeyOrValue::Key.subject(topic);
         let mut ids = BTreeSet::from_iter(self.framed().map(|framed| (!framed.is_unambiguous(), framed.schema)));
         ids.retain(|(_, id)| schemas.iter().all(|schema| schema.id != *id));
@@ -71,7 +72,8 @@ impl KeySample {
                     let why = String::from(why);
                     return Err(format!(
                         "the keys in topic {topic} are serialized with schema {id}, which cannot be loaded: {why}"
-                    ));
+                    )
+                    .into());
                 }
                 Err(SchemaLoadFailure::Registry(why)) if self.framed().count() * 2 > self.0.len() => {
                     return Ok(Some(format!(

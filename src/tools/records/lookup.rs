@@ -12,6 +12,7 @@ use super::position::LogPosition;
 use super::ranges::{RangePlan, RangeStart, StoredRanges, read_all};
 use super::record::StoredRecordRef;
 use super::schema_loader::LoadedSchema;
+use crate::error::ToolError;
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_client::{IsolationLevel, KafkaClient, PartitionName};
 use ottla_schemas::SchemaType;
@@ -51,7 +52,7 @@ impl KeyLookup {
         key: &KeyForms,
         searches_all: bool,
         warn: fn(&str),
-    ) -> Result<KeyLookup, String> {
+    ) -> Result<KeyLookup, ToolError> {
         let found = client.topic(topic).await?.ok_or_else(|| format!("topic {topic} does not exist"))?;
         let partition_count = found.partitions.len() as PartitionIndex;
         let forms = || key.stored.iter().chain(&key.with_header);
@@ -103,7 +104,7 @@ impl JsonKeys {
         client: &KafkaClient,
         topic: &str,
         warn: fn(&str),
-    ) -> Result<BTreeSet<Vec<u8>>, String> {
+    ) -> Result<BTreeSet<Vec<u8>>, ToolError> {
         let mut found = BTreeSet::new();
         if self.0.is_empty() {
             return Ok(found);

@@ -1,5 +1,6 @@
 //! A position in a partition, as users specify it. Pure.
 
+use crate::error::ToolError;
 use crate::quantities::{parse_count, parse_duration_ms, parse_time};
 use ottla_base::ids::{Offset, WallMillis};
 
@@ -16,7 +17,7 @@ pub enum LogPosition {
 impl LogPosition {
     /// Parses `start`, `end`, an offset, an RFC 3339 time, a date (midnight UTC), a duration before `now_ms` such as
     /// `-2h`, or `@` followed by milliseconds since 1970. The error says what is expected, and does not quote the text.
-    pub fn parse(text: &str, now_ms: WallMillis) -> Result<LogPosition, String> {
+    pub fn parse(text: &str, now_ms: WallMillis) -> Result<LogPosition, ToolError> {
         let text = text.trim();
         let found = match text {
             "start" | "beginning" | "earliest" => Some(LogPosition::Start),

@@ -14,6 +14,7 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::partitioner::Partitioner;
+use crate::error::ToolError;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_base::phrases::{counted, grouped};
@@ -94,7 +95,7 @@ struct ProducerRound {
 impl TopicProducer {
     /// Creates a producer. Looking up the topic auto-creates it if the broker allows that. Fails with the topic's name
     /// if it does not exist.
-    pub async fn open(client: &KafkaClient, topic: &str, codec: Codec) -> Result<TopicProducer, String> {
+    pub async fn open(client: &KafkaClient, topic: &str, codec: Codec) -> Result<TopicProducer, ToolError> {
         let found = fetch_or_create_topic(client, topic).await?.ok_or_else(|| {
             format!("topic {topic} does not exist and was not auto-created; create it with `ottla topics create`")
         })?;

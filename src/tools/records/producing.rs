@@ -13,6 +13,7 @@ use super::input_lines::InputLines;
 use super::line_format::{LineContent, LineFormat};
 use super::producer::{ProduceFailure, TopicProducer};
 use super::stop::StopRequest;
+use crate::error::ToolError;
 use ottla_base::env::Env;
 use ottla_base::phrases::counted;
 
@@ -34,13 +35,13 @@ pub async fn produce_lines(
     handling: LinePipeline,
     input: Box<dyn Read + Send>,
     stop: &StopRequest,
-) -> Result<(), String> {
+) -> Result<(), ToolError> {
     let (sender, pieces) = mpsc::channel(READ_CHUNKS_MAX);
     env.thread("input", move || read_ahead(input, &sender))
         .map_err(|error| format!("cannot read the input: {error}"))?;
     let pushed = push_lines(producer, handling, pieces, stop).await;
     // A record that the broker rejects comes earlier than a line that cannot be read, so its error takes precedence.
-    producer.flush().await.and(pushed).map_err(|failure| failure.sentence(producer.stored()))
+    Ok(producer.flush().await.and(pushed).map_err(|failure| failure.sentence(producer.stored()))?)
 }
 
 async fn push_lines(

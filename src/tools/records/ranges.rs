@@ -5,6 +5,7 @@ use std::ops::{ControlFlow, Range};
 
 use super::position::LogPosition;
 use super::record::StoredRecordRef;
+use crate::error::ToolError;
 use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
 use ottla_base::phrases::counted;
 use ottla_client::{
@@ -65,7 +66,7 @@ impl RangePlan {
     }
 
     /// The non-empty ranges of a plan that has an end, clamped to the start of each log.
-    pub async fn stored_ranges(&self, client: &KafkaClient) -> Result<StoredRanges, String> {
+    pub async fn stored_ranges(&self, client: &KafkaClient) -> Result<StoredRanges, ToolError> {
         let mut ranges = self.ranges(client).await?;
         let floors = self.offsets_at(client, ranges.keys(), START).await?;
         ranges.retain(|name, range| {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use super::filter::KeyOrValue;
+use crate::error::ToolError;
 use crate::remote_registry::{RemoteRegistry, RemoteRegistryError};
 use ottla_schemas::json::Json;
 use ottla_schemas::{
@@ -32,7 +33,7 @@ pub struct LoadedSchema {
     /// The version in its subject, if it was looked up by subject.
     pub version: Option<u64>,
     /// The result of [`check_rules`].
-    pub(super) rules: Result<(), String>,
+    pub(super) rules: Result<(), ToolError>,
     codec: RecordCodec,
     /// The top-level Protobuf messages, with their indexes.
     messages: Vec<(String, Vec<i32>)>,
@@ -159,7 +160,7 @@ pub fn id_in(response: &Value) -> Result<SchemaRef, SchemaLoadFailure> {
 
 /// Fails if the schema in a registry's response has a rule that transforms records when they are written. Without an
 /// `ENCRYPT` rule, for example, sensitive fields would be stored in clear text.
-pub fn check_rules(response: &Value) -> Result<(), String> {
+pub fn check_rules(response: &Value) -> Result<(), ToolError> {
     let lists = ["domainRules", "encodingRules"].into_iter().filter_map(|list| response["ruleSet"][list].as_array());
     let is_write = |rule: &Value| rule["mode"].as_str().is_none_or(|mode| mode.starts_with("WRITE"));
     match lists.flatten().find(|rule| rule["kind"] != "CONDITION" && rule["disabled"] != true && is_write(rule)) {
@@ -167,7 +168,8 @@ pub fn check_rules(response: &Value) -> Result<(), String> {
         Some(rule) => Err(format!(
             "the schema has the rule {} of type {}, which Ottla cannot apply. Use a client that executes rules",
             rule["name"], rule["type"]
-        )),
+        )
+        .into()),
     }
 }
 

@@ -34,6 +34,7 @@ pub use self::plan::{Filter, RedrivePlan, RedriveProgress, RedriveScope};
 pub use self::report::{LetterCounts, RedriveReport};
 pub use self::survey::{CauseCount, DeadLetterSummary, survey};
 use self::trust::{OriginAccess, OriginUse, TrustedOrigins, untrusted_marker_group};
+use crate::error::ToolError;
 use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex};
@@ -90,7 +91,7 @@ pub async fn run(
     client: &KafkaClient,
     plan: &RedrivePlan,
     note: &mut (dyn FnMut(&str) + Send),
-) -> (RedriveReport, Result<(), String>) {
+) -> (RedriveReport, Result<(), ToolError>) {
     let env = client.env();
     let mut noted = env.now();
     let mut watch = |RedriveProgress { scanned_offsets, total, sent, is_first_run }| {
@@ -115,7 +116,7 @@ pub async fn run_scoped(
     plan: &RedrivePlan,
     scope: &RedriveScope,
     watch: &mut (dyn FnMut(RedriveProgress) -> ControlFlow<()> + Send),
-) -> (RedriveReport, Result<(), String>) {
+) -> (RedriveReport, Result<(), ToolError>) {
     let mut run = RedriveRun {
         plan,
         scope,
@@ -133,7 +134,7 @@ pub async fn run_scoped(
         trusted: TrustedOrigins::default(),
     };
     let ended = run.topic().await;
-    (run.report, ended)
+    (run.report, ended.map_err(ToolError))
 }
 
 impl RedriveRun<'_> {

@@ -10,6 +10,7 @@ use super::json_files::{SeedQuotas, SubjectEntry, parse_acls, parse_policies, pa
 use super::names::{ACLS, GROUPS, POLICIES, QUOTAS, SUBJECTS, is_ignored, name_of};
 use super::settings::{PARTITIONS, REPLICATION_FACTOR, SettingsFile};
 use super::target::ManagedKind;
+use crate::error::ToolError;
 use crate::proto_imports::{find_imports, import_names};
 use crate::remote_registry::{DraftReference, SchemaDraft};
 use ottla_base::ids::check_topic_name;
@@ -60,7 +61,7 @@ pub(super) struct SeedRecords {
 
 impl Seed {
     /// Reads a seed directory. An error names the file.
-    pub fn read(directory: &Path, read_text: ReadText) -> Result<Seed, String> {
+    pub fn read(directory: &Path, read_text: ReadText) -> Result<Seed, ToolError> {
         let mut files = list(directory)?;
         // The references in this file replace the search for imported files.
         files.sort_by_key(|file| !file_name(file).eq_ignore_ascii_case(SUBJECTS));
@@ -77,7 +78,7 @@ impl Seed {
             ));
         }
         if seed.is_empty() {
-            return Err(format!("{} has no seed files: expected {FILE_NAMES}", directory.display()));
+            return Err(format!("{} has no seed files: expected {FILE_NAMES}", directory.display()).into());
         }
         Ok(seed)
     }
@@ -164,7 +165,7 @@ impl Seed {
                 let text = read_text(file)?;
                 let known = Vec::from_iter(self.references(stem).into_iter().map(|reference| reference.name));
                 let known = Vec::from_iter(known.iter().map(String::as_str));
-                for import in find_imports(file, &text, &known, read_text).map_err(in_file)? {
+                for import in find_imports(file, &text, &known, read_text).map_err(|error| in_file(error.into()))? {
                     self.add_schema(&import.file, &import.name, "PROTOBUF", import.text)?;
                 }
                 self.add_schema(file, stem, "PROTOBUF", text)

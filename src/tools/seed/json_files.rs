@@ -114,7 +114,7 @@ pub(super) fn parse_policies(text: &str) -> Result<TopicPolicies, String> {
         definitions.push(definition);
         Ok(())
     })?;
-    TopicPolicies::parse(&json!(definitions).to_string())
+    Ok(TopicPolicies::parse(&json!(definitions).to_string())?)
 }
 
 pub(super) fn parse_subjects(text: &str) -> Result<BTreeMap<String, SubjectEntry>, String> {

@@ -11,6 +11,7 @@ use super::journal::ApplyJournal;
 use super::plan::ApplyPlan;
 use super::records::await_topic_listing;
 use super::target::{ApplyMode, ApplyOptions, ApplyTarget};
+use crate::error::ToolError;
 use crate::records::SchemaLoader;
 use crate::remote_registry::RemoteRegistry;
 use ottla_base::phrases::printable;
@@ -27,7 +28,7 @@ pub struct SeedTarget<'a> {
 }
 
 /// Loads a seed. An error names the file. An empty seed only handles what an earlier load left unfinished.
-pub async fn load_seed(seed: &Seed, dev: &SeedTarget<'_>) -> Result<(), String> {
+pub async fn load_seed(seed: &Seed, dev: &SeedTarget<'_>) -> Result<(), ToolError> {
     dev.recover_unfinished(seed).await?;
     let target = ApplyTarget {
         client: dev.client.clone(),
@@ -36,9 +37,9 @@ pub async fn load_seed(seed: &Seed, dev: &SeedTarget<'_>) -> Result<(), String> 
         progress: &|_| {},
         warn: dev.warn,
     };
-    let plan = ApplyPlan::new(seed, &target).await?;
+    let plan = ApplyPlan::new(seed, &target).await.map_err(String::from)?;
     plan.summary.warnings.iter().for_each(|warning| (dev.warn)(warning));
-    plan.execute().await?;
+    plan.execute().await.map_err(String::from)?;
     let changes = &plan.summary.changes;
     changes.iter().for_each(|change| (dev.report)(&printable(&format!("Seed: {change}"))));
     for name in seed.topics.keys().filter(|name| !changes.iter().any(|change| change.name == **name)) {

@@ -71,7 +71,7 @@ impl<'a> ApplyPlan<'a> {
         let batches = BatchedRequests { target, validate_only: false };
         Box::pin(self.schemas.execute(seed, target)).await?;
         if let Some(PolicySteps { current, next }) = &metadata.policies {
-            Box::pin(current.replace(&target.client, next)).await.map_err(|why| seed.blame(POLICIES, &why))?;
+            Box::pin(current.replace(&target.client, next)).await.map_err(|why| seed.blame(POLICIES, &why.0))?;
         }
         let foreign = Box::pin(metadata.topics.execute(seed, &batches)).await?;
         Box::pin(self.records.execute(seed, &foreign, target)).await?;

@@ -40,7 +40,7 @@ pub(super) async fn compare_policies(
     if summary.changes.len() == unchanged {
         return Ok(None);
     }
-    let next = TopicPolicies::parse(&json!(next).to_string()).map_err(|why| seed.blame(POLICIES, &why))?;
+    let next = TopicPolicies::parse(&json!(next).to_string()).map_err(|why| seed.blame(POLICIES, &why.0))?;
     Ok(Some(PolicySteps { current, next }))
 }
 

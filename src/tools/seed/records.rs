@@ -191,11 +191,11 @@ impl RecordFile<'_> {
         let handling = LinePipeline { format: self.format(), encoder, checks: Some(InputChecks::new(target.warn)) };
         let input = Box::new(File::open(&self.records.file).map_err(|why| self.blame(&why.to_string()))?);
         let opened = Box::pin(TopicProducer::open(&target.client, self.name, Codec::None)).await;
-        let mut producer = opened.map_err(|why| self.blame(&why))?;
+        let mut producer = opened.map_err(|why| self.blame(&why.0))?;
         let stop = StopRequest::default();
         let produced = Box::pin(produce_lines(target.client.env(), &mut producer, handling, input, &stop)).await;
         produced.map_err(|why| {
-            let mut message = self.blame(&why);
+            let mut message = self.blame(&why.0);
             // `ottla dev` deletes the topic itself.
             let is_partial_load = producer.stored() > 0 && !target.options.is_dev();
             if is_partial_load {

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::path::Path;
 
+use crate::error::ToolError;
 use crate::migrate::WholeNamePattern;
 use crate::records::SchemaLoader;
 use crate::remote_registry::RemoteRegistryError;
@@ -109,6 +110,12 @@ impl std::error::Error for ApplyError {}
 impl From<String> for ApplyError {
     fn from(message: String) -> ApplyError {
         ApplyError { message, is_partial_load: false }
+    }
+}
+
+impl From<ToolError> for ApplyError {
+    fn from(error: ToolError) -> ApplyError {
+        error.0.into()
     }
 }
 

@@ -22,6 +22,7 @@ use bytes::Bytes;
 
 use self::batches::RestoredBatches;
 use self::live_topic::{LiveTopic, LiveTopicLayout, PlannedTopicLayout};
+use crate::error::ToolError;
 use ottla_base::env::Env;
 use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
 use ottla_client::{KafkaClient, RetryPolicy};
@@ -90,7 +91,7 @@ impl<'a> TopicRestore<'a> {
 
     /// Restores the records and settings, or fails with the reason. Then restores the offsets of as many groups as it
     /// can.
-    pub async fn run(mut self) -> Result<RestoredTopic, String> {
+    pub async fn run(mut self) -> Result<RestoredTopic, ToolError> {
         let backup = self.backup;
         self.create().await?;
         let mut positions = Vec::new();

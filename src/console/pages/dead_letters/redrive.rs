@@ -19,6 +19,7 @@ use crate::kit::{ConsolePage, Listing, MenuEntry, PageContext, PageFailure, Page
 use crate::pages::records::partition_count;
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_base::phrases::{counted, grouped};
+use ottla_tools::ToolError;
 use ottla_tools::redrive::{RedrivePlan, RedriveProgress, RedriveReport, RedriveScope, run_scoped};
 use ottla_web::{Operation, ResourceType};
 
@@ -29,7 +30,7 @@ const UPDATE_INTERVAL: Duration = Duration::from_millis(200);
 const REASONS_SHOWN_MAX: usize = 20;
 
 /// The report of a run, and the error if it ended early.
-type RedriveResult = (RedriveReport, Result<(), String>);
+type RedriveResult = (RedriveReport, Result<(), ToolError>);
 
 pub(super) async fn preview(visit: PageContext) -> PageOutcome {
     let (plan, scope) = requested(&visit).await?;
@@ -98,7 +99,7 @@ pub(super) async fn send(visit: PageContext) -> PageOutcome {
         drop(permit);
         (report, ended)
     });
-    let end = async move { run.await.unwrap_or_else(|why| (RedriveReport::default(), Err(why.to_string()))) };
+    let end = async move { run.await.unwrap_or_else(|why| (RedriveReport::default(), Err(why.to_string().into()))) };
     if !visit.wants_updates {
         let end = end.await;
         drop(progress);

@@ -23,7 +23,7 @@ pub(super) async fn section(visit: &PageContext, topic: Option<&str>) -> Markup 
     match (ClusterPolicies::read_from(&client, BrokerId(visit.state.node)).await, topic) {
         (Ok(cluster), Some(topic)) => table(visit, cluster.applying_to(topic)),
         (Ok(cluster), None) => table(visit, cluster.policies.all().iter().collect()),
-        (Err(why), _) => html! { p.muted { "Could not load the topic policies: " (name(&why)) } },
+        (Err(why), _) => html! { p.muted { "Could not load the topic policies: " (name(&why.0)) } },
     }
 }
 

@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::inventory::{MigrationTopicFilter, SAME_CLUSTER, TopicInventory};
+use crate::error::ToolError;
 use ottla_base::error::ErrorCode;
 use ottla_client::migration::{MigrationScope, is_cluster_fence, may_be_fence};
 use ottla_client::{ConfigDescription, ConfigResource, ConfigSource, KafkaClient, RetryPolicy};
@@ -41,7 +42,7 @@ pub async fn run(
     topics: &MigrationTopicFilter,
     scope: &MigrationScope,
     rate: Option<u64>,
-) -> Result<MigrationCheckReport, String> {
+) -> Result<MigrationCheckReport, ToolError> {
     let source = &source.with_retries(RETRIES);
     let target = target.map(|target| target.with_retries(RETRIES));
     let read = async |side: &str, client: &KafkaClient| {

@@ -19,6 +19,7 @@ mod users;
 use std::collections::BTreeSet;
 
 use super::inventory::{SAME_CLUSTER, TopicInventory};
+use crate::error::ToolError;
 use ottla_client::{ClientError, ConfigDescription, KafkaClient};
 use partition::PartitionComparison;
 use report::ComparedSide::{self, Source, Target};
@@ -33,7 +34,7 @@ pub async fn run(
     target: &KafkaClient,
     plan: &ComparisonPlan,
     progress: &mut dyn FnMut(ComparisonProgress),
-) -> Result<ComparisonReport, String> {
+) -> Result<ComparisonReport, ToolError> {
     let at = |side: ComparedSide| move |error: ClientError| format!("{side}: {}", String::from(error));
     let of_target = TopicInventory::read(target, &plan.topics).await.map_err(at(Target))?;
     let of_source = TopicInventory::read(source, &plan.topics).await.map_err(at(Source))?;
