@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 
 use super::asn1::{self, Asn1};
 use super::ciphers::CipherKey;
+use super::error::KerberosError;
 use super::keytab::Keytab;
 use super::messages::{
     ApRequest, Authenticator, EncryptedData, NAME_PRINCIPAL, NAME_SERVICE, PROTOCOL_VERSION, USAGE_AUTHENTICATOR,
@@ -18,7 +19,6 @@ use super::messages::{
 use super::names::KerberosName;
 use super::realms::Krb5Config;
 use super::tokens::{self, AP_REQUEST, GSS_CHECKSUM, NO_SECURITY_LAYER, TokenSender};
-use crate::kerberos::KerberosError;
 
 const AS_REQUEST: u8 = 10;
 const TGS_REQUEST: u8 = 12;

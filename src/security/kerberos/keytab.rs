@@ -12,8 +12,8 @@ use bytes::{Buf, BufMut};
 use parking_lot::Mutex;
 
 use super::ciphers::{CipherKey, encryption_type_name};
+use super::error::KerberosError;
 use super::names::KerberosName;
-use crate::kerberos::KerberosError;
 use crate::material::ReadFile;
 
 /// Unauthenticated clients can cause the file to be read, but not more often than this.

@@ -15,6 +15,7 @@
 mod acceptor;
 mod asn1;
 mod ciphers;
+mod error;
 mod initiator;
 mod keytab;
 mod messages;
@@ -29,6 +30,7 @@ mod ticket_cache;
 mod tokens;
 
 pub use acceptor::{KerberosAcceptor, KerberosExchange, KerberosStep};
+pub use error::KerberosError;
 pub use initiator::{
     AsResponse, KdcExchange, KerberosClient, KerberosLogin, KerberosTicket, TicketSource, kdc_error_code,
 };
@@ -41,8 +43,3 @@ pub use ticket_cache::cached_ticket;
 
 /// The name of the mechanism in settings and handshakes.
 pub const GSSAPI: &str = "GSSAPI";
-
-ottla_base::message_error! {
-    /// Why a keytab, a ticket or an exchange with the KDC or a server could not be used.
-    pub struct KerberosError;
-}

@@ -3,9 +3,9 @@
 use bytes::Buf;
 
 use super::ciphers::CipherKey;
+use super::error::KerberosError;
 use super::initiator::KerberosTicket;
 use super::names::KerberosName;
-use crate::kerberos::KerberosError;
 
 struct CacheEntry<'a> {
     client: KerberosName,
