@@ -6,7 +6,7 @@ use kafka_protocol::messages::BrokerId as WireBrokerId;
 use kafka_protocol::protocol::StrBytes;
 
 use ottla_base::error::ApiError;
-use ottla_base::ids::BrokerId;
+use ottla_base::ids::{BrokerId, java_string_hash};
 pub use ottla_broker::translate::{text, topic_name};
 pub use ottla_security::acl::java_address as address;
 
@@ -23,8 +23,9 @@ pub fn from_wire_broker_ids(ids: &[WireBrokerId]) -> Vec<BrokerId> {
 /// Sorts groups, or members, by name as Kafka lists them: in the order of its hash tables (`BaseHashTable.findSlot`),
 /// which users see in the output of its tools.
 pub fn sort_as_kafka<T>(listed: &mut [T], name: impl Fn(&T) -> &str) {
-    let hash = |name: &str| name.encode_utf16().fold(0i32, |sum, unit| sum.wrapping_mul(31).wrapping_add(unit.into()));
-    listed.sort_by_cached_key(|one| i64::from(hash(name(one))).wrapping_mul(-7_046_029_254_386_353_131) as u64);
+    listed.sort_by_cached_key(|one| {
+        i64::from(java_string_hash(name(one))).wrapping_mul(-7_046_029_254_386_353_131) as u64
+    });
 }
 
 /// Returns the text for an `ErrorMessage` field, or null if there is none.

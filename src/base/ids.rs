@@ -230,6 +230,18 @@ pub fn java_string_hash(text: &str) -> i32 {
     text.encode_utf16().fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
 }
 
+/// The bucket of `key` in a Java `HashMap` with this many buckets. Such a map is iterated in bucket order.
+pub fn java_map_bucket(key: &str, buckets: usize) -> usize {
+    let hash = java_string_hash(key).cast_unsigned();
+    (hash ^ (hash >> 16)) as usize % buckets
+}
+
+/// Sorts the `count` quotas of an entity as Kafka lists them. Kafka copies them from a `HashMap` of 16 buckets into one
+/// that has just enough buckets.
+pub fn quota_sort_key(key: &str, count: usize) -> (usize, usize) {
+    (java_map_bucket(key, (count * 4).div_ceil(3).next_power_of_two()), java_map_bucket(key, 16))
+}
+
 /// The partition of an internal topic that owns `key` (`Utils.abs(hash) % partitions`).
 pub fn coordinator_partition(key: &str, partitions: i32) -> PartitionIndex {
     let hash = java_string_hash(key);
@@ -251,6 +263,13 @@ mod tests {
         }
         assert_eq!(KafkaUuid::parse("short"), None);
         assert_eq!(KafkaUuid::parse("AAAAAAAAAAAAAAAAAAAAA/"), None);
+    }
+
+    #[test]
+    fn quotas_have_the_order_that_kafka_returns() {
+        let mut keys = ["consumer_byte_rate", "producer_byte_rate", "request_percentage"];
+        keys.sort_by_key(|key| quota_sort_key(key, 3));
+        assert_eq!(keys, ["consumer_byte_rate", "request_percentage", "producer_byte_rate"]);
     }
 
     #[test]

@@ -11,6 +11,7 @@ use crate::context::Context;
 use crate::reply::Reply;
 use crate::translate::{message, text};
 use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::quota_sort_key;
 use ottla_metadata::{QuotaEntity, QuotaFilter, QuotaMap, QuotaMatch, QuotaValue, quota_part};
 
 /// How a component matches (`DescribeClientQuotasRequest.MATCH_TYPE_*`).
@@ -79,30 +80,11 @@ fn entry((entity, quotas): (&QuotaEntity, &QuotaMap)) -> EntryData {
     };
     let value = |(key, value): (&String, &QuotaValue)| ValueData::default().with_key(text(key)).with_value(value.0);
     let mut values: Vec<ValueData> = quotas.iter().map(value).collect();
-    values.sort_by_key(|value| kafka_sort_key(&value.key, quotas.len()));
+    // Clients depend on Kafka's order of keys.
+    values.sort_by_key(|value| quota_sort_key(&value.key, quotas.len()));
     EntryData::default().with_entity(entity.parts().into_iter().map(part).collect()).with_values(values)
-}
-
-/// Clients depend on Kafka's order of keys. Kafka copies them from a Java `HashMap` of 16 buckets into one that has
-/// just enough buckets for `count` keys.
-fn kafka_sort_key(key: &str, count: usize) -> (usize, usize) {
-    let hash = key.bytes().fold(0_u32, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
-    let spread = (hash ^ (hash >> 16)) as usize;
-    (spread % (count * 4).div_ceil(3).next_power_of_two(), spread % 16)
 }
 
 fn invalid(message: &str) -> ApiError {
     ApiError::new(ErrorCode::InvalidRequest, message)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn keys_have_the_order_that_kafka_returns() {
-        let mut keys = ["consumer_byte_rate", "producer_byte_rate", "request_percentage"];
-        keys.sort_by_key(|key| kafka_sort_key(key, 3));
-        assert_eq!(keys, ["consumer_byte_rate", "request_percentage", "producer_byte_rate"]);
-    }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::{Attributes, Client, Push};
 use ottla_base::error::ErrorCode;
-use ottla_base::ids::{KafkaUuid, WallMillis};
+use ottla_base::ids::{KafkaUuid, WallMillis, java_map_bucket};
 use ottla_config::ClientSubscription;
 use ottla_metadata::{ResourceKind, SettingMap, Settings};
 use ottla_records::Codec;
@@ -251,11 +251,7 @@ fn in_java_order(mut words: Vec<String>) -> Vec<String> {
     while words.len() * 4 > places * 3 {
         places *= 2;
     }
-    let place = |word: &String| {
-        let hash = word.encode_utf16().fold(0u32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));
-        (hash ^ (hash >> 16)) as usize & (places - 1)
-    };
-    words.sort_by_key(place);
+    words.sort_by_key(|word| java_map_bucket(word, places));
     words
 }
 

@@ -7,7 +7,7 @@ use crate::cli::configs::{configs_of, quota_change};
 use crate::cli::output::{preview, print_warnings};
 use crate::cli::print_line;
 use ottla_base::error::ErrorCode;
-use ottla_base::ids::{check_topic_name, java_string_hash};
+use ottla_base::ids::{check_topic_name, quota_sort_key};
 use ottla_base::phrases::printable;
 use ottla_client::{
     ClientQuotaEntity, ConfigChange, ConfigDescription, ConfigResource, ConfigValue, KafkaClient, QuotaEntityType,
@@ -145,13 +145,9 @@ fn quota_line(owner: &ClientQuotaEntity, limits: &QuotaRates) -> String {
         let kind = if *kind == QuotaEntityType::User { "user-principal" } else { kind.name() };
         name.as_ref().map_or_else(|| format!("the default {kind}"), |name| format!("{kind} '{name}'"))
     });
-    // Reproduce the iteration order of Java's hash map, whose load factor is at most 0.75.
-    let buckets = (limits.len() * 4).div_ceil(3).next_power_of_two();
+    let count = limits.len();
     let mut limits: Vec<_> = limits.iter().collect();
-    limits.sort_by_key(|(key, _)| {
-        let hash = java_string_hash(key).cast_unsigned();
-        (hash ^ (hash >> 16)) as usize % buckets
-    });
+    limits.sort_by_key(|(key, _)| quota_sort_key(key, count));
     let limits: Vec<_> = limits.iter().map(|(key, limit)| format!("{key}={}", java_double(**limit))).collect();
     format!("Quota configs for {} are {}", parts.collect::<Vec<_>>().join(", "), limits.join(", "))
 }
