@@ -179,7 +179,7 @@ impl KafkaTopicFlags {
             };
         }
         if self.action.describe {
-            return entry.describe_topics(&topics, self.filter()).await;
+            return Ok(entry.describe_topics(&topics, self.filter()).await?);
         }
         let planned = topics.iter().cloned().map(|topic| match plan.partitions.filter(|_| self.action.alter) {
             Some(total) => PlannedChange::AddPartitions { topic, total },

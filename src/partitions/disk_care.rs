@@ -304,7 +304,7 @@ impl<'a> DiskMaintenance<'a> {
         for directory in log_dirs.open.iter().filter(|directory| DirMaintenance(directory).index_damage().is_some()) {
             if let Err(reason) = DirMaintenance(directory).rebuild_index(&logs) {
                 let path = directory.path.display();
-                tracing::error!(%path, reason, "cannot rebuild the index of a log directory");
+                tracing::error!(%path, reason = reason.0, "cannot rebuild the index of a log directory");
             }
         }
     }

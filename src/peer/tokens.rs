@@ -9,7 +9,6 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use super::web::{self, WebRequest};
-use crate::web::HttpError;
 use ottla_base::env::Env;
 use ottla_security::identity_provider::{
     CachedToken, OAuthClientAuth, TOKEN_URL, TokenEndpoint, TokenOrigin, TokenSource, form_encoded,
@@ -21,8 +20,13 @@ const CACHE_TTL_MIN_MS: i64 = 1000;
 /// How long a token without an expiry time is cached.
 const DEFAULT_LIFETIME_MS: i64 = 60_000;
 
-/// Returns a token to authenticate with now. The error is a sentence for the operator.
-pub async fn token(env: &Env, source: &Arc<TokenSource>) -> Result<String, HttpError> {
+ottla_base::message_error! {
+    /// Why no token could be read from its file or obtained from its provider.
+    pub struct TokenError;
+}
+
+/// Returns a token to authenticate with now.
+pub async fn token(env: &Env, source: &Arc<TokenSource>) -> Result<String, TokenError> {
     let endpoint = match &source.origin {
         TokenOrigin::Unsigned(claims) => return Ok(bearer::unsigned_token(claims.clone(), env.wall_ms())),
         TokenOrigin::File(path) => return Ok(read(env, path).await.map_err(|why| format!("{TOKEN_URL}: {why}"))?),

@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 pub use care::{DirMaintenance, PerIo};
-pub use salvage::{OpenDirectoryError, QuarantineDecision, open_repaired};
+pub use salvage::{QuarantineDecision, SalvageError, open_repaired};
 
 use super::backups::{last_backup, remove_staging};
 use super::durable::{create_durably, write_durably};

@@ -3,7 +3,7 @@
 use ottla_client::ClientError;
 
 ottla_base::message_error! {
-    /// Why a command failed. The CLI and the console show the message.
+    /// Why a command failed, or its input is invalid. The CLI and the console show the message.
     pub struct ToolError;
 }
 

@@ -311,8 +311,8 @@ impl WebAuthenticator {
         let rules = rules.filter(|rules| rules.keys.is_some() || self.allows_unsigned_jwt);
         let now_ms = self.services.env.wall_ms();
         let holders = rules.map(|rules| match audience {
-            Some(id) => validate_id_token(rules, token, id, now_ms),
-            None => Ok(rules.holder(token, now_ms)?),
+            Some(id) => validate_id_token(rules, token, id, now_ms).map_err(String::from),
+            None => rules.holder(token, now_ms),
         });
         let holder = holders
             .reduce(Result::or)

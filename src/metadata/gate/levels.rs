@@ -16,7 +16,7 @@ use ottla_image::settings::ResourceKind;
 const VOTER_LEVELS: &str = "voter.levels";
 
 ottla_base::message_error! {
-    /// Why a feature level cannot be finalized.
+    /// Why a feature level cannot be finalized or used.
     pub struct FinalizeError;
 }
 

@@ -17,7 +17,7 @@ use crate::engine::link_snapshot;
 use ottla_base::meta_store::MetaStore;
 
 ottla_base::message_error! {
-    /// Why a backup could not be started in its destination.
+    /// Why a backup's hard links could not be created.
     pub struct StagingError;
 }
 

@@ -30,8 +30,8 @@ const QUARANTINE: &str = "damaged-records";
 const REPLACED: &str = "replaced";
 
 ottla_base::message_error! {
-    /// Why a data directory could not be opened, even after a repair.
-    pub struct OpenDirectoryError;
+    /// Why a data directory could not be opened, or its index could not be rebuilt.
+    pub struct SalvageError;
 }
 
 /// The decision about records that were set aside.
@@ -50,7 +50,7 @@ pub fn open_repaired(
     locked: &LockedDir,
     options: &DirOptions,
     has_peers: bool,
-) -> Result<DataDir, OpenDirectoryError> {
+) -> Result<DataDir, SalvageError> {
     let path = &locked.path;
     let mut outcome = open_checked(env, locked, options);
     if let Some(why) = outcome.as_ref().err().filter(|why| is_salvageable(why)) {
@@ -203,7 +203,7 @@ fn remove(folder: &Path) -> io::Result<()> {
 impl DirMaintenance<'_> {
     /// Prepares a new index for the next startup. The engine must be closed, and `logs` must not have changed since.
     /// Blocking.
-    pub fn rebuild_index(self, logs: &[PartitionLog]) -> Result<(), String> {
+    pub fn rebuild_index(self, logs: &[PartitionLog]) -> Result<(), SalvageError> {
         let DataDir { id, path, version, next_number, .. } = self.0;
         let logs: Vec<&PartitionLog> = logs.iter().filter(|log| log.directory() == *id).collect();
         // After a failed write, memory is ahead of the disk.
@@ -215,7 +215,7 @@ impl DirMaintenance<'_> {
         }
         let restored = is_memory_exact.then(|| logs.iter().map(|log| log.number()).collect());
         let rebuilt = prepare_index(path, restored, |to| self.0.engine().salvage_rows(to, known.ops));
-        rebuilt.inspect_err(|_| drop(create_durably(&path.join(FAILED))))
+        rebuilt.inspect_err(|_| drop(create_durably(&path.join(FAILED)))).map_err(SalvageError)
     }
 
     /// True if the last rebuild failed. Clears the failure marker. Blocking.

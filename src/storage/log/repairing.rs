@@ -34,7 +34,7 @@ const UNKNOWN_BYTES: u64 = 1 << 20;
 const LOOKAHEAD_BYTES: u64 = 2 << 20;
 
 ottla_base::message_error! {
-    /// Why batches from another replica could not replace the damaged ones.
+    /// Why damaged batches could not be replaced.
     pub struct SpliceError;
 }
 

@@ -10,6 +10,7 @@ use kafka_protocol::messages::list_partition_reassignments_response::OngoingPart
 use regex::Regex;
 
 use super::entry::{Entry, message_of};
+use crate::error::ToolError;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::KafkaUuid;
 use ottla_client::{NewPartitions, TopicPlan, TopicSetting};
@@ -27,7 +28,7 @@ pub struct DescribeFilter {
 
 impl Entry {
     /// The names of the topics that match a pattern, sorted.
-    pub async fn topics(&self, pattern: Option<&str>, without_internal: bool) -> Result<Vec<String>, String> {
+    pub async fn topics(&self, pattern: Option<&str>, without_internal: bool) -> Result<Vec<String>, ToolError> {
         let pattern = pattern.map(whole_name_regex).transpose()?;
         let all = self.client.metadata(None).await?.topics.into_iter();
         let listed = all.filter(|topic| !(without_internal && topic.is_internal));
@@ -39,16 +40,16 @@ impl Entry {
     }
 
     /// Creates a topic, and returns true if it was created. An existing topic is an error, unless `may_exist`.
-    pub async fn create_topic(&self, plan: &TopicPlan, may_exist: bool) -> Result<bool, String> {
+    pub async fn create_topic(&self, plan: &TopicPlan, may_exist: bool) -> Result<bool, ToolError> {
         match self.client.create_topic(plan).await {
             Err(error) if may_exist && error.code() == ErrorCode::TopicAlreadyExists => Ok(false),
-            created => created.map(|()| true).map_err(message_of),
+            created => Ok(created.map(|()| true).map_err(message_of)?),
         }
     }
 
     /// Raises the topics' partition counts to that of the plan. The plan's assignment starts at the first partition, so
     /// it includes existing ones.
-    pub async fn add_partitions(&self, topics: &[String], plan: &TopicPlan) -> Result<(), String> {
+    pub async fn add_partitions(&self, topics: &[String], plan: &TopicPlan) -> Result<(), ToolError> {
         let described = self.client.describe_partitions(topics).await?;
         let plans = described.into_iter().map(|topic| {
             let new = plan.assignment.iter().skip(topic.partitions.len()).cloned();
@@ -58,16 +59,16 @@ impl Entry {
                 assignment: (!plan.assignment.is_empty()).then(|| new.collect()),
             }
         });
-        self.client.create_partitions(&plans.collect::<Vec<_>>()).await.map_err(message_of)
+        Ok(self.client.create_partitions(&plans.collect::<Vec<_>>()).await.map_err(message_of)?)
     }
 
     /// Deletes topics.
-    pub async fn delete_topics(&self, topics: &[String]) -> Result<(), String> {
-        self.client.delete_topics(topics).await.map_err(message_of)
+    pub async fn delete_topics(&self, topics: &[String]) -> Result<(), ToolError> {
+        Ok(self.client.delete_topics(topics).await.map_err(message_of)?)
     }
 
     /// Describes topics with their settings and partitions, in the output format of Kafka's tool.
-    pub async fn describe_topics(&self, topics: &[String], filter: DescribeFilter) -> Result<String, String> {
+    pub async fn describe_topics(&self, topics: &[String], filter: DescribeFilter) -> Result<String, ToolError> {
         let live: Vec<i32> =
             self.client.metadata(Some(&[])).await?.brokers.iter().map(|broker| broker.node_id.0).collect();
         let settings = self.client.topic_settings(topics).await.map_err(message_of)?;

@@ -95,7 +95,8 @@ pub(super) async fn send(visit: PageContext) -> PageOutcome {
         let to = &plan.to;
         let sent = report.sent();
         let refused = report.refused();
-        tracing::info!(?principal, ?topic, ?to, sent, refused, error = ?ended.as_ref().err(), "redrive ended");
+        let error = ended.as_ref().err().map(|why| &why.0);
+        tracing::info!(?principal, ?topic, ?to, sent, refused, ?error, "redrive ended");
         drop(permit);
         (report, ended)
     });

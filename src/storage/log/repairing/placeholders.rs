@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::{DamagedExtent, LogSnapshot};
+use super::{DamagedExtent, LogSnapshot, SpliceError};
 use crate::engine::StoredBatch;
 use crate::log::visit_aborted;
 use ottla_base::ids::{Offset, ProducerId, WallMillis};
@@ -19,7 +19,7 @@ const SEARCH_BYTES: u64 = 64 << 20;
 
 impl LogSnapshot {
     /// The markers of the transactions that end in `extent`, and an empty batch that moves readers past it. Blocking.
-    pub fn placeholders(&self, extent: &DamagedExtent, now_ms: WallMillis) -> Result<Vec<Bytes>, String> {
+    pub fn placeholders(&self, extent: &DamagedExtent, now_ms: WallMillis) -> Result<Vec<Bytes>, SpliceError> {
         let live = self.live_part(extent);
         let mut batches = BTreeMap::new();
         let marker = |committed, id, epoch| EndMarker { committed, coordinator_epoch: 0 }.batch(id, epoch, now_ms);
