@@ -84,7 +84,8 @@ class Reader:
 
     def __init__(self, site: Site, partitions: int = 1, topic: str = "orders") -> None:
         self.arrivals: list[Arrival] = []
-        self.consumer = site.consumer(enable_partition_eof=True)
+        # A short wait would hide a delivery that fails to wake a waiting fetch.
+        self.consumer = site.consumer(enable_partition_eof=True, fetch_wait_max_ms=500)
         self.places = [TopicPartition(topic, index, OFFSET_BEGINNING) for index in range(partitions)]
         self.consumer.assign(self.places)
 

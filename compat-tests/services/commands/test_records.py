@@ -35,7 +35,7 @@ def ends(site: Site, topic: str) -> list[int]:
 
 
 def values(site: Site, topic: str) -> list[bytes | None]:
-    """The values of `stored`."""
+    """The values of a topic's records."""
     return [message.value() for message in site.consume(topic)]
 
 

@@ -73,7 +73,7 @@ class Dev(ClusterFixture):
 
     def read(self, topic: str, last: str, group: str = "readers") -> list[str]:
         """The values of a topic with one partition, as far as `last`, read in a group."""
-        consumer = self.consumer(group, auto_offset_reset="earliest", fetch_error_backoff_ms=10)
+        consumer = self.consumer(group, auto_offset_reset="earliest", fetch_error_backoff_ms=10, fetch_wait_max_ms=500)
         values: list[str] = []
 
         def has_last() -> bool:

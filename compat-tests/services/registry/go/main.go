@@ -1,5 +1,5 @@
-// franz-go's sr writes and reads the formats of ../clients.py. Its codecs are built from the texts that the registry
-// returns.
+// franz-go's sr writes and reads the formats of ../test_clients.py. Its codecs are built from the texts that the
+// registry returns.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// @confluentinc/schemaregistry writes and reads the formats of ../clients.py; kafkajs carries the records.
+// @confluentinc/schemaregistry writes and reads the formats of ../test_clients.py; kafkajs carries the records.
 'use strict'
 
 const assert = require('node:assert/strict')

@@ -20,7 +20,7 @@ import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
-/** Confluent's Java client, as Flink ships it, writes the Avro of ../clients.py with the schemas that it reads back. */
+/** Confluent's Java client, as Flink ships it, writes the Avro of ../test_clients.py with the registry's schemas. */
 public final class Schemas {
     private static final String TOPIC = "java-AVRO";
     private static final String SUBJECT = TOPIC + "-value";
