@@ -215,8 +215,8 @@ SUITES = [
           covers="src/exports src/legacy src/build.rs src/cli src/config src/metrics src/admin src/client src/tools "
                  "src/monitoring src/registry src/rest src/console src/dev scripts docker",
           extended=True),
-    Suite("upgrade", "rolling upgrades from 1c1c712 and 928d2afa under load, with every gated feature; rollback",
-          with_releases(pytest_folder("upgrade"), "OTTLA_OLD_BIN OTTLA_PREVIOUS_BIN"),
+    Suite("upgrade", "rolling upgrades from three earlier releases under load, with every gated feature; rollback",
+          with_releases(pytest_folder("upgrade"), "OTTLA_OLD_BIN OTTLA_PREVIOUS_BIN OTTLA_LEVEL_7_BIN"),
           covers="src/image src/metadata src/peer src/storage src/base/version.rs src/base/formats.rs "
                  "compat-tests/harness scripts/build-commit"),
     Suite("conversion", "a directory of OTTLA_OLD_BIN is served at once, and converted in spite of kills",

@@ -94,7 +94,8 @@ def roles(cluster: OperatedCluster, name: str) -> None:
 def mirroring(cluster: OperatedCluster, name: str) -> None:
     with Broker(Target.from_env(), cluster.work.with_name(f"{cluster.work.name}-{name}")) as source:
         settings = source.work / "source.properties"
-        settings.write_text(f"bootstrap.servers={source.bootstrap}\n")
+        # Once a cluster has had a mirror, its own ACLs could be revoked copies, and would block the next cutover.
+        settings.write_text(f"bootstrap.servers={source.bootstrap}\nacls.exclude=*\n")
         cluster.ottla(f"cluster-mirrors --create --mirror {name} --mirror-config", settings)
         admin_requests.create_topic(source.bootstrap, name, 1, {}, 1)
         cluster.expected[name] = produce(source.bootstrap, name)
