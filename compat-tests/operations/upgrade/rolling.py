@@ -4,6 +4,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from itertools import count
 
+import pytest
+
 from harness import admin_requests, load
 from harness.broker import Target
 from harness.cluster import ClusterTarget, Node
@@ -35,6 +37,20 @@ class Rollout:
         node.start()
         until("all replicas are in sync", self._is_in_sync)
         self.ledger.await_every_partition()
+
+    def finalize(self) -> None:
+        self.cluster.ottla("upgrade finalize")
+        until("the upgrade is finalized", lambda: self.cluster.upgrade_status()["finalized"])
+        assert not self.cluster.upgrade_status()["can_roll_back"]
+
+    def check_fails_startup(self, node: Node, old_binary: str) -> None:
+        """The old binary rejects the node's finalized data. The node then returns with its current binary."""
+        current = node.target
+        with self.stopped(node):
+            use_binary(node, old_binary)
+            with pytest.raises(RuntimeError, match=r"(?is)\(exit code [1-9].*(unsupported.?version|feature)"):
+                node.start()
+            node.target = current
 
     def elect(self, wanted: Node) -> None:
         """Makes a voter the active controller, by leaving it alone with a voter whose metadata log is shorter."""

@@ -3,12 +3,10 @@
 import os
 from pathlib import Path
 
-import pytest
-from rolling import under_load, use_binary
+from rolling import Rollout, under_load
 
 from harness import gated, tiered
 from harness.operated import ENCRYPTED, OperatedCluster
-from harness.waiting import until
 
 NEW = os.environ["OTTLA_BIN"]
 VERSION_0_2 = os.environ["OTTLA_LEVEL_7_BIN"]
@@ -19,22 +17,21 @@ def test_upgrade_from_0_2_and_back(tmp_path: Path) -> None:
     cluster = OperatedCluster(tmp_path, 3, settings=gated.node_settings(tmp_path), binary=VERSION_0_2)
     with under_load(cluster, {**ENCRYPTED, **tiered.TIERED}) as rollout:
         gated.use_all(cluster, "before")
-        for step, binary in (("upgraded", NEW), ("rolled-back", VERSION_0_2)):
-            for node in cluster.nodes:
-                rollout.install(node, binary)
-                cluster.check_data()
-            assert cluster.upgrade_status()["can_roll_back"] or binary == VERSION_0_2
-            gated.use_all(cluster, step)
 
-        for node in cluster.nodes:
-            rollout.install(node, NEW)
-        cluster.ottla("upgrade finalize")
-        until("the upgrade is finalized", lambda: cluster.upgrade_status()["finalized"])
+        install_everywhere(rollout, NEW)
+        assert cluster.upgrade_status()["can_roll_back"]
+        gated.use_all(cluster, "upgraded")
+
+        install_everywhere(rollout, VERSION_0_2)
+        gated.use_all(cluster, "rolled-back")
+
+        install_everywhere(rollout, NEW)
+        rollout.finalize()
         cluster.check_data()
+        rollout.check_fails_startup(cluster.node(3), VERSION_0_2)
 
-        last = cluster.node(3)
-        with rollout.stopped(last):
-            use_binary(last, VERSION_0_2)
-            with pytest.raises(RuntimeError, match=r"(?is)\(exit code [1-9].*(unsupported.?version|feature)"):
-                last.start()
-            use_binary(last, NEW)
+
+def install_everywhere(rollout: Rollout, binary: str) -> None:
+    for node in rollout.cluster.nodes:
+        rollout.install(node, binary)
+        rollout.cluster.check_data()

@@ -4,7 +4,7 @@ import os
 from pathlib import Path
 
 import pytest
-from rolling import RECORD_BYTES, under_load, use_binary
+from rolling import RECORD_BYTES, under_load
 
 from harness import gated, load, tiered
 from harness.operated import ENCRYPTED, OperatedCluster, rejected
@@ -86,15 +86,8 @@ def test_roll_back_then_finalize(tmp_path: Path) -> None:
         check_cannot_finalize(cluster, [3])
         last = cluster.node(3)
         rollout.install(last, NEW)
-        cluster.ottla("upgrade finalize")
-        until("the upgrade is finalized", lambda: cluster.upgrade_status()["finalized"])
-        assert not cluster.upgrade_status()["can_roll_back"]
-
-        with rollout.stopped(last):
-            use_binary(last, PREVIOUS)
-            with pytest.raises(RuntimeError, match=r"(?is)\(exit code [1-9].*(unsupported.?version|feature)"):
-                last.start()
-            use_binary(last, NEW)
+        rollout.finalize()
+        rollout.check_fails_startup(last, PREVIOUS)
 
 
 def check_cannot_finalize(cluster: OperatedCluster, old_nodes: list[int]) -> None:
