@@ -145,10 +145,9 @@ fn topic_records(
 /// Places a partition on those of its brokers that `own` knows. An active in-sync replica, if there is one, becomes the
 /// leader.
 fn assign_replicas(own: &ClusterImage, old: &PartitionRegistration, maintainer: BrokerId) -> PartitionRegistration {
-    let mut replicas: Vec<BrokerId> =
-        old.replicas.iter().copied().filter(|id| own.brokers.by_id(*id).is_some()).collect();
-    let leader = old.isr.iter().chain(&replicas).copied().find(|id| own.brokers.is_active(*id)).unwrap_or(maintainer);
-    replicas.extend((!replicas.contains(&leader)).then_some(leader));
+    let leader = old.isr.iter().chain(&old.replicas).copied().find(|id| own.brokers.is_active(*id));
+    let leader = leader.unwrap_or(maintainer);
+    let replicas = replicas_with_leader(old, leader, |id| own.brokers.by_id(id).is_some());
     let after = |epoch: i32| epoch.saturating_add(EPOCH_STRIDE).max(own.index.controller_epoch);
     PartitionRegistration {
         directories: vec![directory::UNASSIGNED; replicas.len()],
@@ -158,5 +157,44 @@ fn assign_replicas(own: &ClusterImage, old: &PartitionRegistration, maintainer: 
         leader_epoch: after(old.leader_epoch),
         partition_epoch: after(old.partition_epoch),
         ..PartitionRegistration::default()
+    }
+}
+
+/// The known brokers that `old` has once its reassignment completes, including `leader`. A leader that is not among
+/// them replaces the last one if it would otherwise raise the replication factor.
+fn replicas_with_leader(
+    old: &PartitionRegistration,
+    leader: BrokerId,
+    is_known: impl Fn(BrokerId) -> bool,
+) -> Vec<BrokerId> {
+    let mut replicas: Vec<BrokerId> = old.replicas.iter().copied().filter(|id| !old.removing.contains(id)).collect();
+    let factor = replicas.len();
+    replicas.retain(|id| is_known(*id));
+    if !replicas.contains(&leader) {
+        replicas.truncate(factor.saturating_sub(1));
+        replicas.push(leader);
+    }
+    replicas
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The cluster knows brokers 1 to 5.
+    fn check(replicas: &[i32], removing: &[i32], leader: i32, expected: &[i32]) {
+        let ids = |numbers: &[i32]| numbers.iter().copied().map(BrokerId).collect::<Vec<_>>();
+        let old = PartitionRegistration { replicas: ids(replicas), removing: ids(removing), ..Default::default() };
+        assert_eq!(replicas_with_leader(&old, BrokerId(leader), |id| id.0 <= 5), ids(expected));
+    }
+
+    #[test]
+    fn adoption_never_raises_the_replication_factor() {
+        check(&[3, 4, 1], &[], 4, &[3, 4, 1]);
+        check(&[3, 4, 1], &[], 2, &[3, 4, 2]);
+        check(&[3], &[], 2, &[2]);
+        check(&[3, 9, 1], &[], 2, &[3, 1, 2]);
+        check(&[5, 3, 4, 1], &[1], 3, &[5, 3, 4]);
+        check(&[5, 3, 4, 1], &[1], 1, &[5, 3, 1]);
     }
 }
