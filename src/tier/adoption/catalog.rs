@@ -133,12 +133,20 @@ fn topic_records(
         key: key.clone(),
         value: new.get(key).cloned(),
     }));
-    let added = (0..).zip(&topic.partitions).skip(known.unwrap_or(0));
-    records.extend(added.map(|(index, it)| MetadataRecord::Partition {
-        topic: topic.id,
-        index,
-        registration: assign_replicas(own, it, maintainer),
-    }));
+    let mut reduced = 0;
+    for (index, old) in (0..).zip(&topic.partitions).skip(known.unwrap_or(0)) {
+        let registration = assign_replicas(own, old, maintainer);
+        reduced += usize::from(registration.replicas.len() < replication_factor(old));
+        records.push(MetadataRecord::Partition { topic: topic.id, index, registration });
+    }
+    if reduced > 0 {
+        tracing::warn!(
+            topic = name,
+            partitions = reduced,
+            "partitions were recovered from tiered storage with fewer replicas than they had, because some of their \
+             brokers are not registered. Reassign them to restore their replication factor"
+        );
+    }
     records
 }
 
@@ -147,7 +155,8 @@ fn topic_records(
 fn assign_replicas(own: &ClusterImage, old: &PartitionRegistration, maintainer: BrokerId) -> PartitionRegistration {
     let leader = old.isr.iter().chain(&old.replicas).copied().find(|id| own.brokers.is_active(*id));
     let leader = leader.unwrap_or(maintainer);
-    let replicas = replicas_with_leader(old, leader, |id| own.brokers.by_id(id).is_some());
+    let known = old.replicas.iter().copied().filter(|id| own.brokers.by_id(*id).is_some()).collect();
+    let replicas = choose_replicas(old, leader, known, |id| own.brokers.is_active(id));
     let after = |epoch: i32| epoch.saturating_add(EPOCH_STRIDE).max(own.index.controller_epoch);
     PartitionRegistration {
         directories: vec![directory::UNASSIGNED; replicas.len()],
@@ -160,41 +169,63 @@ fn assign_replicas(own: &ClusterImage, old: &PartitionRegistration, maintainer: 
     }
 }
 
-/// The known brokers that `old` has once its reassignment completes, including `leader`. A leader that is not among
-/// them replaces the last one if it would otherwise raise the replication factor.
-fn replicas_with_leader(
+/// The replication factor of a partition once its reassignment completes.
+fn replication_factor(partition: &PartitionRegistration) -> usize {
+    partition.replicas.len().saturating_sub(partition.removing.len()).max(1)
+}
+
+/// Chooses among `leader` and the `known` replicas of `old`, without raising the replication factor. The replicas that
+/// are dropped first are inactive ones, then those that were out of sync, then those that were being removed.
+fn choose_replicas(
     old: &PartitionRegistration,
     leader: BrokerId,
-    is_known: impl Fn(BrokerId) -> bool,
+    mut known: Vec<BrokerId>,
+    is_active: impl Fn(BrokerId) -> bool,
 ) -> Vec<BrokerId> {
-    let mut replicas: Vec<BrokerId> = old.replicas.iter().copied().filter(|id| !old.removing.contains(id)).collect();
-    let factor = replicas.len();
-    replicas.retain(|id| is_known(*id));
-    if !replicas.contains(&leader) {
-        replicas.truncate(factor.saturating_sub(1));
-        replicas.push(leader);
+    if !known.contains(&leader) {
+        known.push(leader);
     }
-    replicas
+    let mut ranked = known.clone();
+    ranked.sort_by_key(|id| (*id != leader, !is_active(*id), !old.isr.contains(id), old.removing.contains(id)));
+    ranked.truncate(replication_factor(old));
+    known.retain(|id| ranked.contains(id));
+    known
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// The cluster knows brokers 1 to 5.
-    fn check(replicas: &[i32], removing: &[i32], leader: i32, expected: &[i32]) {
-        let ids = |numbers: &[i32]| numbers.iter().copied().map(BrokerId).collect::<Vec<_>>();
-        let old = PartitionRegistration { replicas: ids(replicas), removing: ids(removing), ..Default::default() };
-        assert_eq!(replicas_with_leader(&old, BrokerId(leader), |id| id.0 <= 5), ids(expected));
+    fn ids(numbers: &[i32]) -> Vec<BrokerId> {
+        numbers.iter().copied().map(BrokerId).collect()
+    }
+
+    /// The first of the `active` brokers is the leader. The cluster does not know broker 9, and 5 was out of sync.
+    fn check(replicas: &[i32], removing: &[i32], active: &[i32], expected: &[i32]) {
+        let without = |number| Vec::from_iter(ids(replicas).into_iter().filter(|id| id.0 != number));
+        let old = PartitionRegistration {
+            replicas: ids(replicas),
+            isr: without(5),
+            removing: ids(removing),
+            ..PartitionRegistration::default()
+        };
+        assert_eq!(choose_replicas(&old, BrokerId(active[0]), without(9), |id| active.contains(&id.0)), ids(expected));
     }
 
     #[test]
-    fn adoption_never_raises_the_replication_factor() {
-        check(&[3, 4, 1], &[], 4, &[3, 4, 1]);
-        check(&[3, 4, 1], &[], 2, &[3, 4, 2]);
-        check(&[3], &[], 2, &[2]);
-        check(&[3, 9, 1], &[], 2, &[3, 1, 2]);
-        check(&[5, 3, 4, 1], &[1], 3, &[5, 3, 4]);
-        check(&[5, 3, 4, 1], &[1], 1, &[5, 3, 1]);
+    fn a_leader_from_outside_does_not_raise_the_replication_factor() {
+        check(&[3, 4, 1], &[], &[4], &[3, 4, 1]);
+        check(&[3, 4, 1], &[], &[2], &[3, 4, 2]);
+        check(&[5, 4, 1], &[], &[2], &[4, 1, 2]);
+        check(&[3], &[], &[2], &[2]);
+        check(&[3, 9, 1], &[], &[2], &[3, 1, 2]);
+    }
+
+    #[test]
+    fn an_unfinished_reassignment_keeps_the_most_useful_replicas() {
+        check(&[2, 3, 4, 1], &[1], &[3, 1, 2, 4], &[2, 3, 4]);
+        check(&[5, 3, 4, 1], &[1], &[3, 1, 4, 5], &[3, 4, 1]);
+        check(&[2, 3, 4, 1], &[1], &[3, 1], &[2, 3, 1]);
+        check(&[9, 3, 1], &[1], &[3], &[3, 1]);
     }
 }
