@@ -133,7 +133,7 @@ impl TopicBackup {
                 ));
             }
         }
-        let replicas = topic.partitions.iter().map(|it| it.replicas.len().saturating_sub(it.adding.len()));
+        let replicas = topic.partitions.iter().map(|it| it.replicas.len().saturating_sub(it.removing.len()));
         let mut settings = (*image.settings.of(ResourceKind::Topic, name)).clone();
         if logs.iter().any(LogCopy::is_encrypted) {
             settings.entry("ottla.encrypt".into()).or_insert_with(|| "true".into());

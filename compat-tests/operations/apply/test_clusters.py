@@ -11,6 +11,8 @@ from applying import FILES, ottla, plan, read, run, state, write
 from confluent_kafka import admin
 
 from harness.broker import Broker, Target
+from harness.operated import OperatedCluster
+from harness.raw_client import RawClient
 from harness.report import Report
 from harness.waiting import LIMIT_S, until
 from harness.web import Site, password
@@ -166,3 +168,17 @@ def test_startup(work: Path) -> None:
         site.node(3).start()
         await_log(3, "acls.json: line 1: expected a JSON array")
         assert site.ottla("consume", "orders", "--until", "end", "--decode") == '{"total":{"cents":250}}\n'
+
+
+def test_during_a_reassignment(work: Path) -> None:
+    """The replica that is being removed does not count towards the replication factor."""
+    files = write(work / "files", {"moving.properties": "replication.factor=1\nretention.ms=30d\n"})
+    with OperatedCluster(work, 1, brokers=1) as cluster:
+        cluster.create("moving", replicas=[1])
+        cluster.node(2).stop()
+        RawClient(cluster.entry.bootstrap).reassign("moving", {0: [2]})
+        until("the replica is being added", lambda: cluster.brokers_of("moving") == {1, 2})
+        cluster.ottla("apply", files)
+        cluster.ottla("export-config", work / "export")
+        exported = read(work / "export")["moving.properties"].split()
+        assert "replication.factor=1" in exported and "retention.ms=2592000000" in exported

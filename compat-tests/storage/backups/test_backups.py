@@ -23,6 +23,8 @@ from harness.broker import Broker, Target, free_ports
 from harness.cli import combined_output, ottla
 from harness.cluster import CLUSTER_ID, Cluster
 from harness.fixture import ClusterFixture, produce_all
+from harness.operated import OperatedCluster
+from harness.raw_client import RawClient
 from harness.sick_disk import flip_bit
 from harness.stores import SECRET, Stores
 from harness.waiting import LIMIT_S, until
@@ -393,3 +395,23 @@ def test_secured(work: Path) -> None:
         allow(AclOperation.ALTER)
         ottla(*restore)
         assert topics.read("new") == topics.read("t") and topics.own_settings("new") == {"retention.ms": "-1"}
+
+
+def test_topic_in_a_redirected_reassignment(work: Path) -> None:
+    """The backup lists three replicas, of which two are being removed."""
+    with OperatedCluster(work, 1, brokers=2) as cluster:
+        cluster.create("moving", replicas=[1])
+        cluster.write("moving")
+        targets = cluster.nodes[1:]
+        for node in targets:
+            node.stop()
+            RawClient(cluster.entry.bootstrap).reassign("moving", {0: [node.number]})
+            until("the replica is being added", lambda number=node.number: number in cluster.brokers_of("moving"))
+        assert cluster.brokers_of("moving") == {1, 2, 3}
+        backups = back_up([cluster.entry], work / "backups")
+        for node in targets:
+            node.start()
+        cluster.healthy_status()
+        cluster.ottla("restore-topic --topic moving --as copy", *backups)
+        assert len(cluster.brokers_of("copy")) == 1
+        assert cluster.read("copy") == cluster.expected["moving"]

@@ -236,7 +236,7 @@ impl MirrorRound<'_> {
             name: topic.name.to_string(),
             id: note.source_id,
             epochs: topic.partitions.iter().map(|it| it.leader_epoch).collect(),
-            factor: topic.partitions.iter().map(|it| it.replicas.len()).min().unwrap_or(1),
+            factor: topic.partitions.iter().map(policy_checks::replication_factor).min().unwrap_or(1),
             settings: (*image.settings.of(ResourceKind::Topic, &topic.name)).clone(),
         };
         let erasures = Vec::from_iter(image.orders.of_topic(topic.id).map(|it| it.order.clone()));

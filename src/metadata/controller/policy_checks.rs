@@ -120,6 +120,6 @@ fn outline(round: &Round, topic: &Topic) -> TopicPolicyInput {
 }
 
 /// The number of replicas that a partition has once its reassignment completes.
-fn replication_factor(partition: &PartitionRegistration) -> usize {
+pub(super) fn replication_factor(partition: &PartitionRegistration) -> usize {
     partition.replicas.iter().filter(|id| !partition.removing.contains(id)).count()
 }

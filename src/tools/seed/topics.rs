@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use kafka_protocol::messages::list_partition_reassignments_response::OngoingPartitionReassignment;
+
 use super::batches::{BatchedRequests, PendingSettings, fail_with};
 use super::change::{Action, PlanSummary};
 use super::files::{Seed, SeedTopic};
@@ -16,7 +18,9 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{JOB_ARCHIVE_TOPIC, Offset, internal_topics};
 use ottla_base::phrases::{counted, grouped};
 use ottla_client::migration::{denied_topics, stored_topics};
-use ottla_client::{ConfigDescription, ConfigResource, ConfigSource, KafkaClient, PartitionName, Refusal, TopicPlan};
+use ottla_client::{
+    ConfigDescription, ConfigResource, ConfigSource, KafkaClient, PartitionName, Refusal, TopicDescription, TopicPlan,
+};
 use ottla_config::queues::{DELAY_PAUSED, DELAY_TARGET};
 
 const TOPICS_PER_REQUEST: usize = 500;
@@ -223,6 +227,8 @@ pub(super) async fn read_topics(
     is_needed: impl Fn(&str, &str) -> bool,
 ) -> Result<BTreeMap<String, ExistingTopic>, ApplyError> {
     let mut live = BTreeMap::new();
+    // The client may lack the permission to list reassignments.
+    let moves = target.client.reassignments().await.unwrap_or_default();
     for (index, chunk) in names.chunks(TOPICS_PER_REQUEST).enumerate() {
         let done = grouped((index * TOPICS_PER_REQUEST) as u64);
         (target.progress)(&format!("reading topics: {done} of {}", grouped(names.len() as u64)));
@@ -235,11 +241,21 @@ pub(super) async fn read_topics(
                 .retain(|it| it.effective.source == ConfigSource::Topic || is_needed(&topic.name, &it.effective.name));
             settings.shrink_to_fit();
             let partitions = topic.partitions.len() as i32;
-            let replicas = topic.replication_factor();
+            let replicas = final_replication_factor(&topic, moves.get(&topic.name).map_or(&[], Vec::as_slice));
             live.insert(topic.name, ExistingTopic { partitions, replicas, settings });
         }
     }
     Ok(live)
+}
+
+/// The replication factor of a topic once its reassignments complete. Until then, its partitions have more replicas.
+fn final_replication_factor(topic: &TopicDescription, moves: &[OngoingPartitionReassignment]) -> usize {
+    let leaving = BTreeMap::from_iter(moves.iter().map(|it| (it.partition_index, &it.removing_replicas)));
+    let factors = topic.partitions.iter().map(|partition| {
+        let leaving = leaving.get(&partition.index).map_or(&[][..], |ids| ids.as_slice());
+        partition.replicas.iter().filter(|id| leaving.iter().all(|it| it.0 != id.0)).count()
+    });
+    factors.min().unwrap_or(0)
 }
 
 /// Fails unless `listed` has every topic that is not excluded. A listing omits what the client may not describe.
