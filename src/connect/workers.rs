@@ -3,7 +3,6 @@
 //! Invariants: at most `ADMITTED_MAX` admin requests wait for a cluster, and `ACTIVE_MAX` of them use its workers. Each
 //! has a deadline. It finds a worker with a small request that may go to several, and sends all else to that one.
 
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -38,9 +37,10 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(25);
 /// How long a session waits for one worker before it also tries the next.
 const FAILOVER_DELAY_MAX: Duration = Duration::from_secs(1);
 
-/// A key store or trust store for the workers cannot be used. The text names the setting.
-#[derive(Debug)]
-pub struct ConnectStoreError(String);
+ottla_base::message_error! {
+    /// A key store or trust store for the workers cannot be used. The text names the setting.
+    pub struct ConnectStoreError;
+}
 
 /// Why a read has no result.
 pub(crate) struct WorkerReadError {
@@ -81,14 +81,6 @@ pub async fn check_stores(env: &Env, config: &Config) -> Result<(), ConnectStore
     }
     Ok(())
 }
-
-impl fmt::Display for ConnectStoreError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for ConnectStoreError {}
 
 impl ConnectWorkers {
     pub(crate) fn new(env: &Env, settings: ConnectSettings, java: &JavaOptions) -> ConnectWorkers {

@@ -149,7 +149,7 @@ impl Server {
         given_up: BoxFuture<'_, ()>,
     ) -> Result<Server, String> {
         let hooks = StartHooks { seen, opens: &|| {}, given_up };
-        Server::start_on_disks(env, start, |store| Arc::new(UnsyncedStore(store)), hooks).await
+        Server::start_on_disks(env, start, |store| Arc::new(UnsyncedStore(store)), hooks).await.map_err(String::from)
     }
 
     /// Boxed, so that the whole broker is compiled in this crate rather than in each crate that starts one.
@@ -158,7 +158,7 @@ impl Server {
         start: Start,
         wrap: fn(Arc<dyn MetaStore>) -> Arc<dyn MetaStore>,
         hooks: StartHooks<'a>,
-    ) -> BoxFuture<'a, Result<Server, String>> {
+    ) -> BoxFuture<'a, Result<Server, ServerStartError>> {
         let StartHooks { seen, opens, given_up } = hooks;
         Box::pin(async move {
             descriptors::raise_limit();
@@ -173,7 +173,7 @@ impl Server {
                 started = Box::pin(Server::start_on(env, start, disks, seen, opens)) => started,
                 () = given_up => Err("startup was aborted".into()),
             };
-            started.inspect_err(|_| disks::close(&directories))
+            started.inspect_err(|_| disks::close(&directories)).map_err(ServerStartError)
         })
     }
 
@@ -330,7 +330,7 @@ pub async fn start_with_callback(
     opens: &(dyn Fn() + Sync),
 ) -> Result<Server, ServerStartError> {
     let hooks = StartHooks { seen: &|_| {}, opens, given_up: Box::pin(pending()) };
-    Ok(Server::start_on_disks(env, start, |store| store, hooks).await?)
+    Server::start_on_disks(env, start, |store| store, hooks).await
 }
 
 /// As [`Server::start_throwaway`], for a broker whose data is kept: its metadata is synced.
@@ -340,8 +340,7 @@ pub fn start_durable<'a>(
     seen: &'a (dyn Fn(&Arc<Services>) + Sync),
     given_up: BoxFuture<'a, ()>,
 ) -> BoxFuture<'a, Result<Server, ServerStartError>> {
-    let starting = Server::start_on_disks(env, start, |store| store, StartHooks { seen, opens: &|| {}, given_up });
-    Box::pin(async { Ok(starting.await?) })
+    Server::start_on_disks(env, start, |store| store, StartHooks { seen, opens: &|| {}, given_up })
 }
 
 /// Waits until the broker is unfenced and its partitions have their roles. Before that, a consumer would see the high

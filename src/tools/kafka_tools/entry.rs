@@ -78,10 +78,10 @@ pub(super) fn client_of(connector: &Connector, address: Address) -> KafkaClient 
 }
 
 /// An error as Kafka's tools print it: the broker's message, or else the name of its code.
-pub(super) fn message_of(error: ClientError) -> String {
+pub(super) fn message_of(error: ClientError) -> ToolError {
     match error {
-        ClientError::Refused { refusal, .. } if refusal.message.is_empty() => refusal.code.to_string(),
-        ClientError::Refused { refusal, .. } => refusal.message,
+        ClientError::Refused { refusal, .. } if refusal.message.is_empty() => refusal.code.to_string().into(),
+        ClientError::Refused { refusal, .. } => refusal.message.into(),
         other => other.into(),
     }
 }

@@ -43,7 +43,7 @@ impl Entry {
     pub async fn create_topic(&self, plan: &TopicPlan, may_exist: bool) -> Result<bool, ToolError> {
         match self.client.create_topic(plan).await {
             Err(error) if may_exist && error.code() == ErrorCode::TopicAlreadyExists => Ok(false),
-            created => Ok(created.map(|()| true).map_err(message_of)?),
+            created => created.map(|()| true).map_err(message_of),
         }
     }
 
@@ -59,12 +59,12 @@ impl Entry {
                 assignment: (!plan.assignment.is_empty()).then(|| new.collect()),
             }
         });
-        Ok(self.client.create_partitions(&plans.collect::<Vec<_>>()).await.map_err(message_of)?)
+        self.client.create_partitions(&plans.collect::<Vec<_>>()).await.map_err(message_of)
     }
 
     /// Deletes topics.
     pub async fn delete_topics(&self, topics: &[String]) -> Result<(), ToolError> {
-        Ok(self.client.delete_topics(topics).await.map_err(message_of)?)
+        self.client.delete_topics(topics).await.map_err(message_of)
     }
 
     /// Describes topics with their settings and partitions, in the output format of Kafka's tool.

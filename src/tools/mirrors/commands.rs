@@ -9,7 +9,7 @@ use ottla_client::{ClientError, Destination, KafkaClient};
 
 /// Fetches the status of all mirrors.
 pub async fn fetch_status(client: &KafkaClient) -> Result<ClusterMirrors, ToolError> {
-    Ok(client.retry(|| client.mirrors()).await.map_err(explain_error)?)
+    client.retry(|| client.mirrors()).await.map_err(explain_error)
 }
 
 /// Finds one mirror by name, keeping only the selected topics.
@@ -23,10 +23,7 @@ pub fn find(all: Vec<MirrorDetails>, name: &str, choice: &MirrorTopicFilter) -> 
 
 /// Sends a command, and returns the affected topics.
 pub async fn send_action(client: &KafkaClient, mirror: &str, action: MirrorAction) -> Result<Vec<String>, ToolError> {
-    Ok(client
-        .ask(Destination::Any, &MirrorCommand { mirror: mirror.to_owned(), action })
-        .await
-        .map_err(explain_error)?)
+    client.ask(Destination::Any, &MirrorCommand { mirror: mirror.to_owned(), action }).await.map_err(explain_error)
 }
 
 /// Recovers only the topics with a failure in `mirror`, which the user has been shown.
@@ -45,18 +42,18 @@ pub async fn recover(client: &KafkaClient, mirror: &MirrorDetails) -> Result<Vec
 pub async fn delete(client: &KafkaClient, mirror: &str) -> Result<(), ToolError> {
     match client.ask(Destination::Any, &MirrorCommand { mirror: mirror.to_owned(), action: MirrorAction::Delete }).await
     {
-        Err(error) if error.code() != ErrorCode::ResourceNotFound => Err(explain_error(error).into()),
+        Err(error) if error.code() != ErrorCode::ResourceNotFound => Err(explain_error(error)),
         _ => Ok(()),
     }
 }
 
-pub(super) fn explain_error(error: ClientError) -> String {
+pub(super) fn explain_error(error: ClientError) -> ToolError {
     match error {
         _ if error.lacks_facts() => "This cluster does not support mirrors: a broker or the controller is not Ottla, \
                                      or runs an earlier version. Check that --bootstrap-server points to the target \
                                      cluster, not to the source (which is set in --mirror-config)"
             .into(),
-        ClientError::Refused { refusal, .. } if !refusal.message.is_empty() => refusal.message,
+        ClientError::Refused { refusal, .. } if !refusal.message.is_empty() => refusal.message.into(),
         other => other.into(),
     }
 }

@@ -160,7 +160,7 @@ impl<'a> MirrorStatusPoller<'a> {
                         .ok_or_else(|| format!("Mirror {} was deleted while this command was running", self.mirror));
                 }
                 Err(error) if is_retriable(error.code()) => retried(error.into()),
-                Err(error) => return Err(explain_error(error)),
+                Err(error) => return Err(explain_error(error).into()),
             }
         }
     }
