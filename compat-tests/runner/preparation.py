@@ -62,7 +62,7 @@ def with_releases(prepare: Prepare, variables: str = "OTTLA_OLD_BIN", cases: str
 
 
 def operations_fuzzer(options: Namespace) -> list[Program]:
-    """Two fixed seeds, or with `--full` fifty, of which some start on the previous release."""
+    """Two fixed seeds, or with `--full` sixty, of which some start on the previous release."""
     prepare = pytest_folder("operations-fuzzer")
     if not options.full:
         return prepare(options)

@@ -459,7 +459,7 @@ impl Reconciler {
         let (obsolete, unclaimed) = unclaimed::split_obsolete(std::mem::take(&mut self.found), image);
         self.found = unclaimed;
         for logs in obsolete.into_values() {
-            destroy(logs, "the topic was deleted");
+            destroy(logs, "the topic was deleted, or the partition has moved to other brokers");
         }
         if !self.has_checked_unclaimed || self.found.len() != before {
             unclaimed::report(&self.found, self.partitions.log_dirs());

@@ -15,7 +15,7 @@
 //! | State | `Rewritten` | log u32 | [`super::rewrite_progress::RewriteProgress`] | no job, not encrypted |
 //! | State | `Position` | – | file u32, byte u64 of the value log | no commit was flushed yet |
 //! | Batches | – | log u32, base offset i64 | position in the value log | sealed, deleted or not written |
-//! | Blocks | – | see `engine/blocks.rs`, `engine/cuts.rs` and `engine/catalog.rs` | | nothing is sealed |
+//! | Blocks | – | see `blocks.rs`, `range_tombstones.rs` and `catalog.rs` in `engine/` | | nothing is sealed |
 //!
 //! Invariants: integers are big-endian and non-negative, so byte order is numeric order. A log number is never reused,
 //! so rows that outlive their log (after a crash between deletion and cleanup) can never be read as another log's.

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! requests (settings) ─┐
-//! presence ──────────┼─> goals ─> planner (layout, evening) ─> steps: a few reassignments at a time
+//! presence ──────────┼─> goals ─> planner (layout, equalize) ─> steps: a few reassignments at a time
 //! usage of disks ────┘                 └─> report
 //! ```
 //!
