@@ -51,8 +51,10 @@ def test_groups_read_and_commit_while_all_disks_are_full(tmp_path: Path) -> None
         for topic, replicas in topics.items():
             cluster.replicated(topic, replicas)
         count = write(cluster, "orders", 60 * MIB)
-        for node in cluster.nodes:
-            volumes[node.number].leave(RESERVE_BYTES * 7 // 8)
+        # Filling a volume takes seconds, and a leader that is full alone hands over. The last step is short.
+        for free_bytes in (RESERVE_BYTES * 9 // 8, RESERVE_BYTES * 7 // 8):
+            for node in cluster.nodes:
+                volumes[node.number].leave(free_bytes)
         for node in cluster.nodes:
             fill_up(node, volumes[node.number])
         consumer = Consumer({"bootstrap.servers": cluster.bootstrap, "group.id": "group", "log_level": 0,
