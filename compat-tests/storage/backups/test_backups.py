@@ -406,7 +406,7 @@ def test_topic_in_a_redirected_reassignment(work: Path) -> None:
         for node in targets:
             node.stop()
             RawClient(cluster.entry.bootstrap).reassign("moving", {0: [node.number]})
-            until("the replica is being added", lambda number=node.number: number in cluster.brokers_of("moving"))
+            until("the replica is being added", lambda: node.number in cluster.brokers_of("moving"))
         assert cluster.brokers_of("moving") == {1, 2, 3}
         backups = back_up([cluster.entry], work / "backups")
         for node in targets:
