@@ -51,6 +51,12 @@ pub struct PartitionRegistration {
     pub recovering: bool,
 }
 
+/// The number of replicas that a partition has once its reassignment completes. Until then, it has both its old and its
+/// new replicas.
+pub fn replication_factor(partition: &PartitionRegistration) -> usize {
+    partition.replicas.iter().filter(|id| !partition.removing.contains(id)).count()
+}
+
 /// A change to a partition. Fields that are `None` are left unchanged.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct PartitionChange {

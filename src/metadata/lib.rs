@@ -96,7 +96,7 @@ pub use ottla_image::credentials::ScramCredentials;
 pub use ottla_image::features::Features;
 pub use ottla_image::history::{History, recovered_ms};
 pub use ottla_image::jobs::{Job, JobChange, JobKind, JobReport, JobState, Jobs};
-pub use ottla_image::partitions::{PartitionChange, PartitionRegistration, directory};
+pub use ottla_image::partitions::{PartitionChange, PartitionRegistration, directory, replication_factor};
 pub use ottla_image::record::MetadataRecord;
 pub use ottla_image::restored_producers::{is_restored_producer, with_restored_producers};
 pub use ottla_image::settings::{ResourceKind, SettingMap, Settings, all_settings, memory_of_group, memory_of_groups};

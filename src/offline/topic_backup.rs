@@ -20,7 +20,7 @@ use ottla_base::ids::{BrokerId, Offset, PartitionIndex, ProducerId, TopicId, Top
 use ottla_base::ids::{JOB_ARCHIVE_TOPIC, LeaderEpoch, WallMillis};
 use ottla_coordinator::GroupRecord;
 use ottla_encryption::{KeyRing, KeySettings};
-use ottla_metadata::{ClusterImage, ResourceKind, SettingMap, Topic};
+use ottla_metadata::{ClusterImage, ResourceKind, SettingMap, Topic, replication_factor};
 use ottla_records::clean::AbortedRanges;
 use ottla_records::{BatchHeader, BatchRecordSelection, Erasures, Record};
 use ottla_storage::aborted::{AbortedSearch, AbortedTransaction};
@@ -133,7 +133,7 @@ impl TopicBackup {
                 ));
             }
         }
-        let replicas = topic.partitions.iter().map(|it| it.replicas.len().saturating_sub(it.removing.len()));
+        let replicas = topic.partitions.iter().map(replication_factor);
         let mut settings = (*image.settings.of(ResourceKind::Topic, name)).clone();
         if logs.iter().any(LogCopy::is_encrypted) {
             settings.entry("ottla.encrypt".into()).or_insert_with(|| "true".into());

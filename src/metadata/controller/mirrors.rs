@@ -32,6 +32,7 @@ use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{KafkaUuid, LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId, WallMillis};
 use ottla_base::sabotage;
 use ottla_image::ClusterImage;
+use ottla_image::partitions::replication_factor;
 use ottla_image::record::MetadataRecord;
 use ottla_image::settings::ResourceKind;
 use ottla_image::topics::Topic;
@@ -236,7 +237,7 @@ impl MirrorRound<'_> {
             name: topic.name.to_string(),
             id: note.source_id,
             epochs: topic.partitions.iter().map(|it| it.leader_epoch).collect(),
-            factor: topic.partitions.iter().map(policy_checks::replication_factor).min().unwrap_or(1),
+            factor: topic.partitions.iter().map(replication_factor).min().unwrap_or(1),
             settings: (*image.settings.of(ResourceKind::Topic, &topic.name)).clone(),
         };
         let erasures = Vec::from_iter(image.orders.of_topic(topic.id).map(|it| it.order.clone()));
@@ -338,7 +339,7 @@ impl MirrorRound<'_> {
             return Ok(Vec::new());
         };
         let missing = topic.partitions.len() as PartitionIndex..source.epochs.len() as PartitionIndex;
-        let factor = (first.replicas.len() - first.removing.len()) as i16;
+        let factor = replication_factor(first) as i16;
         let required = ReplicaRequirements::of_new_partitions(image, topic);
         let placed = place_in(image, &required, missing.clone(), factor, note.id as u64).map_err(invalid)?;
         if !missing.is_empty() {

@@ -16,8 +16,8 @@ use ottla_admin::balancing::DRAIN_BROKERS;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, PartitionIndex, TopicId};
 use ottla_image::ClusterImage;
-use ottla_image::partitions::PartitionRegistration;
 use ottla_image::partitions::directory::UNASSIGNED;
+use ottla_image::partitions::{PartitionRegistration, replication_factor};
 use ottla_image::record::MetadataRecord;
 
 /// The maximum number of partitions that one request may create (`ReplicationControlManager.MAX_PARTITIONS_PER_BATCH`).
@@ -111,8 +111,7 @@ fn grow(round: &mut Round, growth: &NewPartitionsSpec, seed: u64, quota: &Mutati
         );
         return Err(ApiError::new(ErrorCode::InvalidPartitions, message));
     }
-    // A partition that is being moved has its old and its new replicas.
-    let factor = topic.partitions.first().map_or(1, |first| first.replicas.len() - first.removing.len());
+    let factor = topic.partitions.first().map_or(1, replication_factor);
     let required = ReplicaRequirements::of_new_partitions(image, topic);
     let replicas = match &growth.assignments {
         Some(assignments) => assigned_additions(image, assignments, growth.count - current, factor)?,

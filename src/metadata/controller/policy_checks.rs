@@ -12,7 +12,7 @@ use crate::controller::tier;
 use crate::policies::{policy_violation, truncate_message};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_config::topic_policies::{TOPIC_POLICIES, TopicPolicies, TopicPolicyInput};
-use ottla_image::partitions::PartitionRegistration;
+use ottla_image::partitions::{PartitionRegistration, replication_factor};
 use ottla_image::settings::{ResourceKind, SettingMap};
 use ottla_image::topics::Topic;
 
@@ -117,9 +117,4 @@ fn outline(round: &Round, topic: &Topic) -> TopicPolicyInput {
         replication_factor: topic.partitions.iter().map(replication_factor).min().unwrap_or(0),
         settings: (*round.image().settings.of(ResourceKind::Topic, &topic.name)).clone(),
     }
-}
-
-/// The number of replicas that a partition has once its reassignment completes.
-pub(super) fn replication_factor(partition: &PartitionRegistration) -> usize {
-    partition.replicas.iter().filter(|id| !partition.removing.contains(id)).count()
 }

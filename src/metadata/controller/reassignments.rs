@@ -13,7 +13,7 @@ use crate::controller::round::{ControllerRequest, Round};
 use crate::gate::capabilities::ReplicaRequirements;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, PartitionIndex};
-use ottla_image::partitions::PartitionRegistration;
+use ottla_image::partitions::{PartitionRegistration, replication_factor};
 
 /// The target replicas of one partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -81,7 +81,7 @@ fn reassign(round: &mut Round, request: &Reassignment, factor_may_change: bool) 
 }
 
 fn check_factor(partition: &PartitionRegistration, target: &[BrokerId]) -> Result<(), ApiError> {
-    let kept = partition.replicas.iter().filter(|id| !partition.removing.contains(id)).count();
+    let kept = replication_factor(partition);
     if kept == target.len() {
         return Ok(());
     }

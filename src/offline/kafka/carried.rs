@@ -96,7 +96,7 @@ impl TargetNode<'_> {
 /// The most replicas that a partition has, or will have after its reassignment.
 pub(super) fn replication_factor(image: &ClusterImage) -> usize {
     let partitions = image.topics.iter().flat_map(|topic| &topic.partitions);
-    partitions.map(|it| it.replicas.len().saturating_sub(it.removing.len())).max().unwrap_or(1)
+    partitions.map(ottla_metadata::replication_factor).max().unwrap_or(1)
 }
 
 /// Ottla stores internal state as broker settings with non-numeric resource names.

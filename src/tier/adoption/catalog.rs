@@ -14,7 +14,7 @@ use ottla_metadata::tier::RemoteKind;
 use ottla_metadata::tier_retention::{RetentionLimit, TieredRetention, is_shorter};
 use ottla_metadata::{
     ClusterImage, ClusterRecord, EPOCH_STRIDE, Job, JobChange, JobKind, MetadataRecord, PartitionRegistration,
-    ResourceKind, Topic, adopted_access, directory,
+    ResourceKind, Topic, adopted_access, directory, replication_factor,
 };
 
 /// This cluster's image, and the image of the newer restore point.
@@ -169,11 +169,6 @@ fn assign_replicas(own: &ClusterImage, old: &PartitionRegistration, maintainer: 
     }
 }
 
-/// The replication factor of a partition once its reassignment completes.
-fn replication_factor(partition: &PartitionRegistration) -> usize {
-    partition.replicas.len().saturating_sub(partition.removing.len()).max(1)
-}
-
 /// Chooses among `leader` and the `known` replicas of `old`, without raising the replication factor. The replicas that
 /// are dropped first are inactive ones, then those that were out of sync, then those that were being removed.
 fn choose_replicas(
@@ -187,7 +182,7 @@ fn choose_replicas(
     }
     let mut ranked = known.clone();
     ranked.sort_by_key(|id| (*id != leader, !is_active(*id), !old.isr.contains(id), old.removing.contains(id)));
-    ranked.truncate(replication_factor(old));
+    ranked.truncate(replication_factor(old).max(1));
     known.retain(|id| ranked.contains(id));
     known
 }

@@ -227,6 +227,9 @@ pub(super) async fn read_topics(
     is_needed: impl Fn(&str, &str) -> bool,
 ) -> Result<BTreeMap<String, ExistingTopic>, ApplyError> {
     let mut live = BTreeMap::new();
+    if names.is_empty() {
+        return Ok(live);
+    }
     // The client may lack the permission to list reassignments.
     let moves = target.client.reassignments().await.unwrap_or_default();
     for (index, chunk) in names.chunks(TOPICS_PER_REQUEST).enumerate() {
