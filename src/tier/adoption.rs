@@ -16,7 +16,7 @@ use std::ops::Range;
 use futures_util::{StreamExt, stream};
 
 use crate::ownership::newest_point;
-use crate::tier_parts::TierContext;
+use crate::tier_parts::{JOB_PAUSE, TierContext};
 use chain::FoundRuns;
 use ottla_base::ids::{Offset, TopicIdPartition, WallMillis};
 use ottla_metadata::fields::FieldWriter;
@@ -33,6 +33,8 @@ const CONCURRENT_INDEXES: usize = 8;
 const NAMED_MAX: usize = 100;
 /// A request to the controller ends with the group of records that brings it to this size.
 const REQUEST_BYTES: usize = 512 << 10;
+/// The longest wait for in-sync brokers, in multiples of `broker.session.timeout.ms`.
+const AWAITED_SESSIONS: u32 = 2;
 
 /// What is adopted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -65,6 +67,9 @@ pub async fn adopt(parts: &TierContext, scope: AdoptionScope) -> Result<WallMill
     let newer = newer_image(parts, scope, newest).await?;
     let extends = scope.extends();
     if let Some(newer) = &newer {
+        if extends {
+            await_in_sync_brokers(parts, newer).await?;
+        }
         let own = parts.metadata.image();
         let config = parts.config.load_full();
         let archived = archive::erasures_after(parts, newer, own.orders.latest()).await?;
@@ -125,6 +130,28 @@ pub async fn adopt(parts: &TierContext, scope: AdoptionScope) -> Result<WallMill
         tracing::info!(?scope, "updated the tiered storage manifest from the bucket");
     }
     Ok(newest.map_or(0, |(_, written_ms)| written_ms))
+}
+
+/// Gives the brokers that hold the partitions to adopt some time to register with the recovered controller. The wait is
+/// limited because they may be permanently lost.
+async fn await_in_sync_brokers(parts: &TierContext, newer: &ClusterImage) -> Result<(), TierError> {
+    let awaited = || catalog::awaited_brokers(catalog::CatalogImages { own: &parts.metadata.image(), newer });
+    let brokers = Vec::from_iter(awaited().iter().map(|id| id.0));
+    if brokers.is_empty() {
+        return Ok(());
+    }
+    let limit = AWAITED_SESSIONS * parts.broker_session_timeout();
+    tracing::info!(?brokers, ?limit, "waiting for brokers that may hold records that are not in the bucket");
+    let deadline = parts.env.now() + limit;
+    while parts.env.now() < deadline && !awaited().is_empty() {
+        parts.env.sleep_until(deadline.min(parts.env.now() + JOB_PAUSE)).await;
+        if !parts.is_maintainer(&parts.metadata.image()) {
+            return Err(TierError::Unavailable(
+                "another broker has taken over the recovery from the bucket".to_owned(),
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Logs the offsets that no object holds, and the offsets in a backup that remain deleted.

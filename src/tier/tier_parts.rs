@@ -145,6 +145,10 @@ impl TierContext {
         (self.reclaim_delay() / 32).max(Duration::from_millis(500))
     }
 
+    pub(crate) fn broker_session_timeout(&self) -> Duration {
+        millis(self.config.load().broker().broker_session_timeout_ms.into())
+    }
+
     pub(crate) fn reclaim_delay(&self) -> Duration {
         millis(self.config.load().broker().ottla_reclaim_delay_max_ms)
     }

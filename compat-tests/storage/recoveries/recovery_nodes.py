@@ -73,8 +73,9 @@ def call(node: Broker, api: str, version: int, /, **fields: Any) -> Any:
 
 
 def restorable_ends(node: Broker) -> dict[str, int]:
-    """Where partition 0 of each topic would end after `restore-cluster`."""
-    statement = json.loads(ottla("restore-cluster", "--dry-run", "--json", *node_flags(node), code=None) or "{}")
+    """Where partition 0 of each topic would end after `restore-cluster` to this node, whose ID is 1."""
+    printed = ottla("restore-cluster", "--brokers", "1", "--dry-run", "--json", *node_flags(node), code=None)
+    statement = json.loads(printed or "{}")
     return {topic["name"]: topic["partitions"][0]["end"] for topic in statement.get("topics", [])}
 
 

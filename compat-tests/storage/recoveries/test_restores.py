@@ -3,6 +3,7 @@
 import json
 import os
 import shutil
+import signal
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
@@ -18,6 +19,7 @@ from recovery_nodes import (
     create,
     offline,
     online,
+    restorable_ends,
     setting,
     shown,
     values,
@@ -27,6 +29,7 @@ from state_probes import erase, next_producer_id
 
 from harness import admin_requests
 from harness.broker import Broker, Target
+from harness.cli import combined_output
 from harness.cluster import Cluster
 from harness.tiered import local_starts, root_key, tier_settings
 from harness.waiting import until
@@ -189,6 +192,39 @@ def test_adopted_topic_has_its_acls_and_revocations_hold(new_node: NewNode) -> N
     logins = [node.can_log_in(*it) for it in (("alice", "old"), ("leaver", "old"), ("newcomer", "new"))]
     assert logins == [False, False, True]
     assert "unrelated" not in online(node, "acls", "list")
+
+
+@pytest.mark.parametrize("fate", ["running", "late", "lost"])
+def test_adopted_partition_keeps_the_records_of_its_broker(work: Path, fate: str) -> None:
+    """The only controller is restored. Broker 2 has a topic that is newer than the backup, and was partly uploaded."""
+    (work / "bucket").mkdir(parents=True)
+    settings = {**EAGER, "ottla.tier.url": f"file://{work / 'bucket'}", "default.replication.factor": "1",
+                "min.insync.replicas": "1", "broker.session.timeout.ms": "6000"}
+    with Cluster(work, 1, settings, brokers=1) as cluster:
+        controller, broker = cluster.nodes
+        await_restore_point(controller)
+        offline(controller, "backup", work / "backup")
+        admin_requests.create_topic(controller.bootstrap, "new", [2], {"remote.storage.enable": "true",
+                                                                       "segment.ms": "100"}, 1)
+        write(controller, "new", 3)
+        await_restore_point(controller)
+        admin_requests.alter_topic(controller.bootstrap, "new", {"segment.ms": str(DAY_MS)})
+        until("broker 2 has the setting", lambda: setting(broker, "new", "segment.ms") == str(DAY_MS))
+        write(controller, "new", 2)
+        controller.kill()
+        assert restorable_ends(controller)["new"] == 3
+        if fate == "late":
+            broker.signal(signal.SIGSTOP)
+        elif fate == "lost":
+            broker.kill()
+        shutil.rmtree(controller.data)
+        combined_output("restore", work / "backup", controller.data)
+        controller.start()
+        if fate == "late":
+            until("the adoption waits", lambda: "waiting for brokers that may hold" in controller.log.read_text())
+            broker.signal(signal.SIGCONT)
+        assert len(until("the adoption", lambda: values(controller, "new"))) == (3 if fate == "lost" else 5)
+        assert ("without any of their in-sync replicas" in controller.log.read_text()) == (fate == "lost")
 
 
 def test_replica_with_an_outdated_key_ring_is_repaired(work: Path) -> None:

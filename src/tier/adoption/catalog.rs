@@ -34,8 +34,7 @@ pub fn records(
     extends: bool,
     maintainer: BrokerId,
 ) -> Vec<Vec<ClusterRecord>> {
-    let is_tiered = |topic: &&Arc<Topic>| newer.tier.of_topic(RemoteKind::Tiered, topic.id).next().is_some();
-    let tiered = || newer.topics.iter().filter(is_tiered).filter(|topic| extends && !own.topics.was_deleted(topic.id));
+    let tiered = || tiered_topics(CatalogImages { own, newer }).filter(|_| extends);
     let mut groups: Vec<Vec<MetadataRecord>> = Vec::new();
     let mut extended = own.clone();
     if extends {
@@ -91,6 +90,35 @@ pub fn records(
         .collect()
 }
 
+/// The brokers that an adoption should wait for: the in-sync replicas of each partition that `own` lacks, unless one of
+/// them is active. They may hold records that were not uploaded, which they would truncate to follow another leader.
+pub fn awaited_brokers(images: CatalogImages<'_>) -> BTreeSet<BrokerId> {
+    let own = images.own;
+    let adopted = tiered_topics(images).flat_map(|topic| {
+        let known = match own.topics.by_name(&topic.name) {
+            Some(other) if other.id != topic.id => topic.partitions.len(),
+            same => same.map_or(0, |it| it.partitions.len()),
+        };
+        topic.partitions.iter().skip(known)
+    });
+    adopted.filter(|old| active_in_sync_replica(own, old).is_none()).flat_map(in_sync_replicas).collect()
+}
+
+/// The topics of `newer` that have records in the bucket, and that `own` has not deleted.
+fn tiered_topics(CatalogImages { own, newer }: CatalogImages<'_>) -> impl Iterator<Item = &Arc<Topic>> {
+    let is_tiered = |topic: &&Arc<Topic>| newer.tier.of_topic(RemoteKind::Tiered, topic.id).next().is_some();
+    newer.topics.iter().filter(is_tiered).filter(|topic| !own.topics.was_deleted(topic.id))
+}
+
+/// The replicas that had every committed record.
+fn in_sync_replicas(old: &PartitionRegistration) -> impl Iterator<Item = BrokerId> {
+    old.isr.iter().chain(&old.elr).copied()
+}
+
+fn active_in_sync_replica(own: &ClusterImage, old: &PartitionRegistration) -> Option<BrokerId> {
+    in_sync_replicas(old).find(|id| own.brokers.is_active(*id))
+}
+
 fn log_access(records: &[MetadataRecord]) {
     for record in records {
         match record {
@@ -134,10 +162,20 @@ fn topic_records(
         value: new.get(key).cloned(),
     }));
     let mut reduced = 0;
+    let mut unclean = 0;
     for (index, old) in (0..).zip(&topic.partitions).skip(known.unwrap_or(0)) {
         let registration = assign_replicas(own, old, maintainer);
         reduced += usize::from(registration.replicas.len() < replication_factor(old));
+        unclean += usize::from(active_in_sync_replica(own, old).is_none());
         records.push(MetadataRecord::Partition { topic: topic.id, index, registration });
+    }
+    if unclean > 0 {
+        tracing::warn!(
+            topic = name,
+            partitions = unclean,
+            "partitions were recovered from tiered storage without any of their in-sync replicas. Records that had not \
+             been uploaded are lost"
+        );
     }
     if reduced > 0 {
         tracing::warn!(
@@ -153,8 +191,8 @@ fn topic_records(
 /// Places a partition on those of its brokers that `own` knows. An active in-sync replica, if there is one, becomes the
 /// leader.
 fn assign_replicas(own: &ClusterImage, old: &PartitionRegistration, maintainer: BrokerId) -> PartitionRegistration {
-    let leader = old.isr.iter().chain(&old.replicas).copied().find(|id| own.brokers.is_active(*id));
-    let leader = leader.unwrap_or(maintainer);
+    let any_replica = || old.replicas.iter().copied().find(|id| own.brokers.is_active(*id));
+    let leader = active_in_sync_replica(own, old).or_else(any_replica).unwrap_or(maintainer);
     let known = old.replicas.iter().copied().filter(|id| own.brokers.by_id(*id).is_some()).collect();
     let replicas = choose_replicas(old, leader, known, |id| own.brokers.is_active(id));
     let after = |epoch: i32| epoch.saturating_add(EPOCH_STRIDE).max(own.index.controller_epoch);
