@@ -17,6 +17,7 @@ use futures_util::{StreamExt, stream};
 
 use crate::ownership::newest_point;
 use crate::tier_parts::{JOB_PAUSE, TierContext};
+use catalog::{AdoptingBroker, CatalogImages};
 use chain::FoundRuns;
 use ottla_base::ids::{Offset, TopicIdPartition, WallMillis};
 use ottla_metadata::fields::FieldWriter;
@@ -74,8 +75,9 @@ pub async fn adopt(parts: &TierContext, scope: AdoptionScope) -> Result<WallMill
         let config = parts.config.load_full();
         let archived = archive::erasures_after(parts, newer, own.orders.latest()).await?;
         let jobs = with_archived(&newer.orders, &archived);
-        let images = catalog::CatalogImages { own: &own, newer };
-        submit(parts, catalog::records(images, &jobs, &config, extends, parts.partitions.node())).await?;
+        let images = CatalogImages { own: &own, newer };
+        let records = with_maintainer(parts, |broker| catalog::records(images, &jobs, &config, extends, broker));
+        submit(parts, records).await?;
     }
     let own = parts.metadata.image();
     let mut stored = BTreeMap::new();
@@ -132,14 +134,27 @@ pub async fn adopt(parts: &TierContext, scope: AdoptionScope) -> Result<WallMill
     Ok(newest.map_or(0, |(_, written_ms)| written_ms))
 }
 
+/// Calls `decide` with this broker.
+fn with_maintainer<T>(parts: &TierContext, decide: impl FnOnce(AdoptingBroker<'_>) -> T) -> T {
+    let has_stray_logs = &|topic| parts.partitions.log_dirs().has_unclaimed(topic);
+    let controller = parts.metadata.image().controller.map(|it| it.node);
+    decide(AdoptingBroker { id: parts.partitions.node(), controller, has_stray_logs })
+}
+
 /// Gives the brokers that hold the partitions to adopt some time to register with the recovered controller. The wait is
 /// limited because they may be permanently lost.
 async fn await_in_sync_brokers(parts: &TierContext, newer: &ClusterImage) -> Result<(), TierError> {
-    let awaited = || catalog::awaited_brokers(catalog::CatalogImages { own: &parts.metadata.image(), newer });
+    let awaited = || {
+        let own = parts.metadata.image();
+        with_maintainer(parts, |broker| catalog::awaited_brokers(CatalogImages { own: &own, newer }, broker))
+    };
     let brokers = Vec::from_iter(awaited().iter().map(|id| id.0));
     if brokers.is_empty() {
         return Ok(());
     }
+    // Revocations must not wait.
+    let access = catalog::access_records(CatalogImages { own: &parts.metadata.image(), newer }, &parts.config.load());
+    submit(parts, access.into_iter().map(|record| vec![record.into()]).collect()).await?;
     let limit = AWAITED_SESSIONS * parts.broker_session_timeout();
     tracing::info!(?brokers, ?limit, "waiting for brokers that may hold records that are not in the bucket");
     let deadline = parts.env.now() + limit;

@@ -194,9 +194,13 @@ def test_adopted_topic_has_its_acls_and_revocations_hold(new_node: NewNode) -> N
     assert "unrelated" not in online(node, "acls", "list")
 
 
+@pytest.mark.parametrize("replicas", [[2], [1, 2]], ids=["one", "two"])
 @pytest.mark.parametrize("fate", ["running", "late", "lost"])
-def test_adopted_partition_keeps_the_records_of_its_broker(work: Path, fate: str) -> None:
-    """The only controller is restored. Broker 2 has a topic that is newer than the backup, and was partly uploaded."""
+def test_adopted_partition_keeps_the_records_of_its_broker(work: Path, fate: str, replicas: list[int]) -> None:
+    """The only controller is restored. Broker 2 has a topic that is newer than the backup, and was partly uploaded.
+
+    Meanwhile, a client asks for the topic to be created automatically.
+    """
     (work / "bucket").mkdir(parents=True)
     settings = {**EAGER, "ottla.tier.url": f"file://{work / 'bucket'}", "default.replication.factor": "1",
                 "min.insync.replicas": "1", "broker.session.timeout.ms": "6000"}
@@ -204,12 +208,12 @@ def test_adopted_partition_keeps_the_records_of_its_broker(work: Path, fate: str
         controller, broker = cluster.nodes
         await_restore_point(controller)
         offline(controller, "backup", work / "backup")
-        admin_requests.create_topic(controller.bootstrap, "new", [2], {"remote.storage.enable": "true",
-                                                                       "segment.ms": "100"}, 1)
+        tiered = {"remote.storage.enable": "true", "segment.ms": "100"}
+        admin_requests.create_topic(controller.bootstrap, "new", replicas, tiered, 1)
         write(controller, "new", 3)
         await_restore_point(controller)
         admin_requests.alter_topic(controller.bootstrap, "new", {"segment.ms": str(DAY_MS)})
-        until("broker 2 has the setting", lambda: setting(broker, "new", "segment.ms") == str(DAY_MS))
+        until("the setting", lambda: {setting(node, "new", "segment.ms") for node in cluster.nodes} == {str(DAY_MS)})
         write(controller, "new", 2)
         controller.kill()
         assert restorable_ends(controller)["new"] == 3
@@ -220,11 +224,12 @@ def test_adopted_partition_keeps_the_records_of_its_broker(work: Path, fate: str
         shutil.rmtree(controller.data)
         combined_output("restore", work / "backup", controller.data)
         controller.start()
+        call(controller, "Metadata", 4, topics=[{"name": "new"}], allow_auto_topic_creation=True)
         if fate == "late":
             until("the adoption waits", lambda: "waiting for brokers that may hold" in controller.log.read_text())
             broker.signal(signal.SIGCONT)
         assert len(until("the adoption", lambda: values(controller, "new"))) == (3 if fate == "lost" else 5)
-        assert ("without any of their in-sync replicas" in controller.log.read_text()) == (fate == "lost")
+        assert ('not been uploaded are lost topic="new"' in controller.log.read_text()) == (fate == "lost")
 
 
 def test_replica_with_an_outdated_key_ring_is_repaired(work: Path) -> None:

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ottla_base::ids::BrokerId;
+use ottla_base::ids::{BrokerId, TopicId};
 use ottla_config::Config;
 use ottla_metadata::jobs::{Jobs, is_summary};
 use ottla_metadata::tier::RemoteKind;
@@ -24,6 +24,32 @@ pub struct CatalogImages<'a> {
     pub newer: &'a ClusterImage,
 }
 
+/// The broker that runs the adoption.
+#[derive(Clone, Copy)]
+pub struct AdoptingBroker<'a> {
+    pub id: BrokerId,
+    /// The active controller. This is normally the recovered node, whose disk is as old as its metadata.
+    pub controller: Option<BrokerId>,
+    /// True if it has logs of a topic for partitions that the metadata lacks. After a restore it has none.
+    pub has_stray_logs: &'a dyn Fn(TopicId) -> bool,
+}
+
+impl AdoptingBroker<'_> {
+    /// The replicas that are most likely to have every committed record of a partition. As in an election, eligible
+    /// leader replicas count only if the ISR is empty.
+    fn complete_replicas(self, topic: TopicId, old: &PartitionRegistration) -> Vec<BrokerId> {
+        let in_sync = if old.isr.is_empty() { &old.elr } else { &old.isr };
+        if in_sync.contains(&self.id) && (self.has_stray_logs)(topic) {
+            return vec![self.id];
+        }
+        let mut others = Vec::from_iter(in_sync.iter().copied().filter(|id| *id != self.id));
+        if others.len() > 1 {
+            others.retain(|id| Some(*id) != self.controller);
+        }
+        others
+    }
+}
+
 /// Returns the metadata records, in groups, that bring `own` up to date with `newer`. Topics and settings are adopted
 /// only if the cluster `extends` its logs to those of `newer`. `maintainer` becomes the leader of any partition that
 /// has no active broker. `jobs` are the jobs of `newer`, including archived ones.
@@ -32,23 +58,19 @@ pub fn records(
     jobs: &Jobs,
     config: &Config,
     extends: bool,
-    maintainer: BrokerId,
+    maintainer: AdoptingBroker<'_>,
 ) -> Vec<Vec<ClusterRecord>> {
-    let tiered = || tiered_topics(CatalogImages { own, newer }).filter(|_| extends);
     let mut groups: Vec<Vec<MetadataRecord>> = Vec::new();
     let mut extended = own.clone();
     if extends {
-        let new: Vec<&str> = tiered().map(|it| &*it.name).filter(|name| own.topics.by_name(name).is_none()).collect();
-        let access = adopted_access(own, newer, &new, config.broker().allow_everyone_if_no_acl_found);
-        log_access(&access);
-        groups.extend(access.into_iter().map(|record| vec![record]));
+        groups.extend(access_records(CatalogImages { own, newer }, config).into_iter().map(|record| vec![record]));
         let retention = TieredRetention::of(newer).extend(own);
         extended.absorb(&retention);
         groups.push(retention);
     }
     let own = &extended;
     let mut adopted = BTreeSet::new();
-    for topic in tiered() {
+    for topic in tiered_topics(CatalogImages { own, newer }).filter(|_| extends) {
         match own.topics.by_name(&topic.name) {
             Some(other) if other.id != topic.id => {
                 tracing::warn!(topic = %topic.name, "a topic in tiered storage was not recovered, because its name is \
@@ -90,18 +112,28 @@ pub fn records(
         .collect()
 }
 
-/// The brokers that an adoption should wait for: the in-sync replicas of each partition that `own` lacks, unless one of
-/// them is active. They may hold records that were not uploaded, which they would truncate to follow another leader.
-pub fn awaited_brokers(images: CatalogImages<'_>) -> BTreeSet<BrokerId> {
+/// Returns the changes to users, delegation tokens and ACLs, and logs them. [`records`] starts with these.
+pub fn access_records(images: CatalogImages<'_>, config: &Config) -> Vec<MetadataRecord> {
+    let CatalogImages { own, newer } = images;
+    let names = tiered_topics(images).map(|it| &*it.name);
+    let new: Vec<&str> = names.filter(|name| own.topics.by_name(name).is_none()).collect();
+    let access = adopted_access(own, newer, &new, config.broker().allow_everyone_if_no_acl_found);
+    log_access(&access);
+    access
+}
+
+/// The brokers that an adoption should wait for: the complete replicas of each partition that `own` lacks, unless one
+/// of them is active. They may hold records that were not uploaded, which they would truncate to follow another leader.
+pub fn awaited_brokers(images: CatalogImages<'_>, maintainer: AdoptingBroker<'_>) -> BTreeSet<BrokerId> {
     let own = images.own;
-    let adopted = tiered_topics(images).flat_map(|topic| {
+    let complete = tiered_topics(images).flat_map(|topic| {
         let known = match own.topics.by_name(&topic.name) {
             Some(other) if other.id != topic.id => topic.partitions.len(),
             same => same.map_or(0, |it| it.partitions.len()),
         };
-        topic.partitions.iter().skip(known)
+        topic.partitions.iter().skip(known).map(|old| maintainer.complete_replicas(topic.id, old))
     });
-    adopted.filter(|old| active_in_sync_replica(own, old).is_none()).flat_map(in_sync_replicas).collect()
+    complete.filter(|replicas| first_active(own, replicas).is_none()).flatten().collect()
 }
 
 /// The topics of `newer` that have records in the bucket, and that `own` has not deleted.
@@ -110,13 +142,8 @@ fn tiered_topics(CatalogImages { own, newer }: CatalogImages<'_>) -> impl Iterat
     newer.topics.iter().filter(is_tiered).filter(|topic| !own.topics.was_deleted(topic.id))
 }
 
-/// The replicas that had every committed record.
-fn in_sync_replicas(old: &PartitionRegistration) -> impl Iterator<Item = BrokerId> {
-    old.isr.iter().chain(&old.elr).copied()
-}
-
-fn active_in_sync_replica(own: &ClusterImage, old: &PartitionRegistration) -> Option<BrokerId> {
-    in_sync_replicas(old).find(|id| own.brokers.is_active(*id))
+fn first_active(own: &ClusterImage, brokers: &[BrokerId]) -> Option<BrokerId> {
+    brokers.iter().copied().find(|id| own.brokers.is_active(*id))
 }
 
 fn log_access(records: &[MetadataRecord]) {
@@ -140,7 +167,7 @@ fn topic_records(
     topic: &Topic,
     config: &Config,
     known: Option<usize>,
-    maintainer: BrokerId,
+    maintainer: AdoptingBroker<'_>,
 ) -> Vec<MetadataRecord> {
     let name = topic.name.to_string();
     let mut records =
@@ -164,17 +191,19 @@ fn topic_records(
     let mut reduced = 0;
     let mut unclean = 0;
     for (index, old) in (0..).zip(&topic.partitions).skip(known.unwrap_or(0)) {
-        let registration = assign_replicas(own, old, maintainer);
+        let complete = first_active(own, &maintainer.complete_replicas(topic.id, old));
+        let leader = complete.or_else(|| first_active(own, &[&old.isr[..], &old.elr, &old.replicas].concat()));
+        let registration = assign_replicas(own, old, leader.unwrap_or(maintainer.id));
         reduced += usize::from(registration.replicas.len() < replication_factor(old));
-        unclean += usize::from(active_in_sync_replica(own, old).is_none());
+        unclean += usize::from(complete.is_none());
         records.push(MetadataRecord::Partition { topic: topic.id, index, registration });
     }
     if unclean > 0 {
         tracing::warn!(
             topic = name,
             partitions = unclean,
-            "partitions were recovered from tiered storage without any of their in-sync replicas. Records that had not \
-             been uploaded are lost"
+            "partitions were recovered from tiered storage without an up-to-date replica. Records that had not been \
+             uploaded are lost"
         );
     }
     if reduced > 0 {
@@ -188,11 +217,8 @@ fn topic_records(
     records
 }
 
-/// Places a partition on those of its brokers that `own` knows. An active in-sync replica, if there is one, becomes the
-/// leader.
-fn assign_replicas(own: &ClusterImage, old: &PartitionRegistration, maintainer: BrokerId) -> PartitionRegistration {
-    let any_replica = || old.replicas.iter().copied().find(|id| own.brokers.is_active(*id));
-    let leader = active_in_sync_replica(own, old).or_else(any_replica).unwrap_or(maintainer);
+/// Places a partition on `leader`, and on those of its brokers that `own` knows.
+fn assign_replicas(own: &ClusterImage, old: &PartitionRegistration, leader: BrokerId) -> PartitionRegistration {
     let known = old.replicas.iter().copied().filter(|id| own.brokers.by_id(*id).is_some()).collect();
     let replicas = choose_replicas(old, leader, known, |id| own.brokers.is_active(id));
     let after = |epoch: i32| epoch.saturating_add(EPOCH_STRIDE).max(own.index.controller_epoch);
@@ -243,6 +269,22 @@ mod tests {
             ..PartitionRegistration::default()
         };
         assert_eq!(choose_replicas(&old, BrokerId(active[0]), without(9), |id| active.contains(&id.0)), ids(expected));
+    }
+
+    #[test]
+    fn complete_replicas_exclude_restored_nodes_and_prefer_the_isr() {
+        let complete = |isr: &[i32], elr: &[i32], has_logs: bool| {
+            let old = PartitionRegistration { isr: ids(isr), elr: ids(elr), ..PartitionRegistration::default() };
+            let maintainer =
+                AdoptingBroker { id: BrokerId(1), controller: Some(BrokerId(4)), has_stray_logs: &|_| has_logs };
+            maintainer.complete_replicas(TopicId::default(), &old)
+        };
+        assert_eq!(complete(&[2, 1], &[], true), ids(&[1]));
+        assert_eq!(complete(&[4, 2, 3], &[], false), ids(&[2, 3]));
+        assert_eq!(complete(&[4, 1], &[], false), ids(&[4]));
+        assert_eq!(complete(&[1, 2], &[], false), ids(&[2]));
+        assert_eq!(complete(&[2], &[3], true), ids(&[2]));
+        assert_eq!(complete(&[], &[3], true), ids(&[3]));
     }
 
     #[test]
