@@ -36,7 +36,7 @@ pub(crate) fn start<'a>(ctx: &Context, missing: impl Iterator<Item = &'a str>) -
 }
 
 /// True while a recovered cluster has not adopted the newer topics in its bucket. A client of such a topic would take
-/// its name, and its records would not be recovered.
+/// its name, so that it would be recovered under another one.
 fn awaits_tiered_topics(ctx: &Context) -> bool {
     let ownership = TierOwnershipState::of(&ctx.services.metadata.image());
     matches!(ownership, TierOwnershipState::Recovered(_)) && ctx.services.config.load().has_tier()

@@ -36,6 +36,7 @@ mod node;
 mod policies;
 mod private_requests;
 mod quorum;
+mod recovered_names;
 mod recovery;
 mod remote;
 mod requests;
@@ -116,6 +117,7 @@ pub use quorum::stored::{
     StoredEntry, StoredMetadata, StoredPayload, read_bootstrap, write_bootstrap, write_initial_voters,
 };
 pub use quorum::types::{Member, MemberEndpoint, VoterChange, VoterId};
+pub use recovered_names::{is_recovered_name, recovered_name};
 pub use recovery::{EPOCH_STRIDE, Recovery, SurvivingReplica, mixes_backups, recover_only_voter};
 pub use remote::protocol_name;
 

@@ -194,20 +194,104 @@ def test_adopted_topic_has_its_acls_and_revocations_hold(new_node: NewNode) -> N
     assert "unrelated" not in online(node, "acls", "list")
 
 
+@pytest.mark.parametrize("encrypted", [False, True], ids=["plain", "encrypted"])
+def test_adopted_topic_gets_another_name_if_its_own_is_taken(new_node: NewNode, encrypted: bool) -> None:
+    """The name is taken while the bucket is unavailable. Restoring the same backup again keeps both topics."""
+    node = new_node(encrypted=encrypted)
+    node.start()
+    online(node, "users", "set", "bob", "--password", "pw")
+    online(node, "acls", "add", "--principal", "User:bob", "--operation", "all", "--topic", "*")
+    await_restore_point(node)
+    backup = node.back_up()
+    create(node, "new", {**TIERED, "retention.ms": str(30 * DAY_MS), "ottla.encrypt": str(encrypted).lower()})
+    write(node, "new", 3)
+    await_restore_point(node)
+    node.kill()
+    aside = node.bucket.rename(node.work / "aside")
+    node.restore(backup)
+    create(node, "new", TIERED)
+    aside.rename(node.bucket)
+    write(node, "new", 1)
+    (renamed,) = (name for name in admin_requests.partitions(node.bootstrap) if name.startswith("new.recovered-"))
+
+    def check() -> None:
+        node.await_adoption(renamed)
+        assert [len(values(node, topic)) for topic in (renamed, "new")] == [3, 1]
+        assert setting(node, renamed, "retention.ms") == str(30 * DAY_MS) != setting(node, "new", "retention.ms")
+        reads = [node.as_user("bob", "pw", "consume", topic, "--until", "end") for topic in (renamed, "new")]
+        assert [(code == 0, len(output.splitlines())) for code, output, _ in reads] == [(False, 0), (True, 1)]
+
+    check()
+    await_restore_point(node)
+    node.restore(backup)
+    check()
+
+
+def test_recreated_topic_is_recovered_beside_its_predecessor(new_node: NewNode) -> None:
+    """Its erasures follow it. An erasure of the original name is not verified while the key remains in it."""
+    node = new_node()
+    node.start()
+    create(node, "t")
+    write(node, "t", 2)
+    await_restore_point(node)
+    backup = node.back_up()
+    online(node, "topics", "delete", "t", "--yes")
+    create(node, "t", TIERED)
+    write(node, "t", 5)
+    online(node, "erase", "--topic", "t", "--key", "key-4", "--yes", "--receipt", node.work / "before.json")
+    await_restore_point(node)
+    node.restore(backup)
+    receipt = node.work / "after.json"
+    online(node, "erase", "--topic", "t", "--key", "key-3", "--yes", "--receipt", receipt)
+    (renamed,) = (name for name in admin_requests.partitions(node.bootstrap) if name.startswith("t.recovered-"))
+    assert values(node, renamed) == [f"value-{number}" for number in range(4)]
+    assert renamed in online(node, "erase", "--list")
+    assert node.stop() == 0
+    offline(node, "verify", "--receipt", receipt, node.data, code=1)
+    node.start()
+    online(node, "erase", "--topic", renamed, "--key", "key-3", "--yes", "--receipt", node.work / "renamed.json")
+    assert node.stop() == 0
+    offline(node, "verify", "--receipt", receipt, node.data)
+
+
+def test_erasure_waits_for_the_adopted_records_and_erasures(new_node: NewNode) -> None:
+    node = new_node()
+    node.start()
+    create(node, "plain")
+    create(node, "tiered", TIERED)
+    write(node, "plain", 3)
+    await_restore_point(node)
+    backup = node.back_up()
+    write(node, "tiered", 3)
+    online(node, "erase", "--topic", "plain", "--key", "key-0", "--yes", "--receipt", node.work / "before.json")
+    await_restore_point(node)
+    node.kill()
+    aside = node.bucket.rename(node.work / "aside")
+    node.restore(backup)
+    erasure = ("erase", "--topic", "tiered", "--key", "key-1", "--yes", "--receipt", node.work / "after.json")
+    assert "has not loaded the newer records and jobs" in online(node, *erasure, code=1)
+    aside.rename(node.bucket)
+    online(node, *erasure)
+    assert values(node, "tiered") == ["value-0", "value-2"]
+    assert values(node, "plain") == ["value-1", "value-2"]
+
+
 @pytest.mark.parametrize("replicas", [[2], [1, 2]], ids=["one", "two"])
 @pytest.mark.parametrize("fate", ["running", "late", "lost"])
 def test_adopted_partition_keeps_the_records_of_its_broker(work: Path, fate: str, replicas: list[int]) -> None:
     """The only controller is restored. Broker 2 has a topic that is newer than the backup, and was partly uploaded.
 
-    Meanwhile, a client asks for the topic to be created automatically.
+    Meanwhile, a client asks for the topic to be created automatically. A revocation does not wait for the broker.
     """
     (work / "bucket").mkdir(parents=True)
     settings = {**EAGER, "ottla.tier.url": f"file://{work / 'bucket'}", "default.replication.factor": "1",
                 "min.insync.replicas": "1", "broker.session.timeout.ms": "6000"}
     with Cluster(work, 1, settings, brokers=1) as cluster:
         controller, broker = cluster.nodes
+        online(controller, "users", "set", "leaver", "--password", "old")
         await_restore_point(controller)
         offline(controller, "backup", work / "backup")
+        online(controller, "users", "delete", "leaver", "--yes")
         tiered = {"remote.storage.enable": "true", "segment.ms": "100"}
         admin_requests.create_topic(controller.bootstrap, "new", replicas, tiered, 1)
         write(controller, "new", 3)
@@ -227,6 +311,7 @@ def test_adopted_partition_keeps_the_records_of_its_broker(work: Path, fate: str
         call(controller, "Metadata", 4, topics=[{"name": "new"}], allow_auto_topic_creation=True)
         if fate == "late":
             until("the adoption waits", lambda: "waiting for brokers that may hold" in controller.log.read_text())
+            assert "leaver" not in online(controller, "users", "list")
             broker.signal(signal.SIGCONT)
         assert len(until("the adoption", lambda: values(controller, "new"))) == (3 if fate == "lost" else 5)
         assert ('not been uploaded are lost topic="new"' in controller.log.read_text()) == (fate == "lost")

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::controller::job_archive::archived_up_to;
 use crate::controller::round::{ControllerRequest, Round};
+use crate::gate::capabilities::Capability;
 use crate::mirror_notes::MirroredTopic;
 use ottla_admin::jobs::{JobAction, JobWork};
 use ottla_base::error::{ApiError, ErrorCode};
@@ -17,7 +18,7 @@ use ottla_image::ClusterImage;
 use ottla_image::history::History;
 use ottla_image::jobs::{Job, JobChange, JobKind, JobReport, JobState};
 use ottla_image::record::MetadataRecord;
-use ottla_image::tier_notes::TierNote;
+use ottla_image::tier_notes::{TierNote, TierOwnershipState};
 use ottla_image::topics::Topic;
 
 /// The maximum number of record keys in open jobs, which is 32 MB of hashes in every node's image.
@@ -87,6 +88,19 @@ pub fn has_bucket(image: &ClusterImage) -> bool {
     image.tier.is_used() || image.tier.owner.other.is_some_and(|generation| generation > 0)
 }
 
+/// Fails while a recovered cluster may still adopt jobs and records from its bucket. A new job would have a higher ID
+/// than those jobs, so they could not be adopted, and its end offsets would exclude those records.
+pub(super) fn check_adoption_ended(image: &ClusterImage) -> Result<(), ApiError> {
+    let state = TierOwnershipState::of(image);
+    let is_pending = matches!(state, TierOwnershipState::Recovered(_) | TierOwnershipState::Rebuilding(true));
+    if is_pending && Capability::Tier.is_declared_by_any(image) {
+        let why = "this restored cluster has not loaded the newer records and jobs from tiered storage yet. Run `ottla \
+            status` to see why";
+        return Err(ApiError::new(ErrorCode::LeaderNotAvailable, why));
+    }
+    Ok(())
+}
+
 fn start_job(round: &mut Round, job: NewJob, given_ms: WallMillis) -> Result<u32, ApiError> {
     let NewJob { action, salt, topic, mut hashes, ends } = job;
     let image = round.image();
@@ -109,6 +123,7 @@ fn start_job(round: &mut Round, job: NewJob, given_ms: WallMillis) -> Result<u32
     if let Some(known) = image.orders.of_topic(topic).rfind(|state| is_same(&state.order)) {
         return Ok(known.order.id);
     }
+    check_adoption_ended(image)?;
     let open_keys: usize = image.orders.open().map(|state| state.order.hashes.len()).sum();
     if kind.erases() && open_keys + hashes.len() > OPEN_KEYS_MAX {
         let why = format!(

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::controller::balancing::requests::draining;
-use crate::controller::jobs::{ChangeJobs, JobRequest, NewJob};
+use crate::controller::jobs::{ChangeJobs, JobRequest, NewJob, check_adoption_ended};
 use crate::controller::leader_epochs::{EpochRaise, next_epochs};
 use crate::controller::partitions::new_partition;
 use crate::controller::placement::place_in;
@@ -208,8 +208,10 @@ impl MirrorRound<'_> {
         let mut failed = self.closed(topics);
         failed.retain(|(_, note)| !note.failures.is_empty());
         let is_renewed = |note: &MirroredTopic| note.failures.values().any(|it| it.cure == MirrorRemedy::CopyAnew);
-        // All are checked first: a copy must not be deleted if a policy would reject its replacement.
+        // All are checked first: a copy must not be deleted if a policy would reject its replacement, or if its
+        // erasures could not be repeated.
         for (name, _) in failed.iter().filter(|(_, note)| is_renewed(note)) {
+            check_adoption_ended(self.round.image())?;
             if let Some(topic) = self.round.image().topics.by_name(name) {
                 policy_checks::check_replacement(self.round, topic, mirror_factor_max(self.round.image()))?;
             }

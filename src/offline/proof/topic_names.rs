@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use ottla_base::ids::TopicId;
-use ottla_metadata::{ClusterImage, deleted_names, previous_ids};
+use ottla_metadata::{ClusterImage, deleted_names, is_recovered_name, previous_ids};
 
 /// The name that version 0.1 snapshots give to every deleted topic.
 const LOST_NAME: &str = "deleted";
@@ -43,7 +43,7 @@ impl<'a> TopicNames<'a> {
         let earlier = previous_ids(topics, self.name, self.id);
         let deleted = deleted_names(topics).filter(|(_, name)| *name != LOST_NAME);
         for (id, name) in deleted.chain(topics.iter().map(|topic| (topic.id, &*topic.name))) {
-            let relation = if name != self.name {
+            let relation = if name != self.name && !is_recovered_name(name, self.name, id) {
                 TopicRelation::Unrelated
             } else if topics.was_deleted(self.id) && !earlier.contains(&id) {
                 TopicRelation::Later

@@ -2,19 +2,23 @@
 //! point: erasure jobs, access control, tiered topics, and their settings. Pure.
 //!
 //! Invariants: if the two retention settings differ, the longer one is kept, because the newer one may be the mistake
-//! that the restore is meant to undo. A topic is adopted only after its ACLs and its default retention.
+//! that the restore is meant to undo. A topic is adopted only after its ACLs and its default retention. No topic is
+//! left behind because its name is in use.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_base::ids::{BrokerId, TopicId};
+use ottla_base::ids::{BrokerId, PartitionIndex, TopicId};
 use ottla_config::Config;
 use ottla_metadata::jobs::{Jobs, is_summary};
 use ottla_metadata::tier::RemoteKind;
 use ottla_metadata::tier_retention::{RetentionLimit, TieredRetention, is_shorter};
 use ottla_metadata::{
     ClusterImage, ClusterRecord, EPOCH_STRIDE, Job, JobChange, JobKind, MetadataRecord, PartitionRegistration,
-    ResourceKind, Topic, adopted_access, directory, replication_factor,
+    ResourceKind, Topic, adopted_access, directory, recovered_name, replication_factor,
+};
+use ottla_security::acl::{
+    Acl, AclRule, EVERYBODY, Operation, PatternType, Permission, ResourcePattern, ResourceType, WILDCARD,
 };
 
 /// This cluster's image, and the image of the newer restore point.
@@ -69,32 +73,19 @@ pub fn records(
         groups.push(retention);
     }
     let own = &extended;
-    let mut adopted = BTreeSet::new();
+    let mut adopted_names = BTreeMap::new();
     for topic in tiered_topics(CatalogImages { own, newer }).filter(|_| extends) {
-        match own.topics.by_name(&topic.name) {
-            Some(other) if other.id != topic.id => {
-                tracing::warn!(topic = %topic.name, "a topic in tiered storage was not recovered, because its name is \
-                    in use by a different topic in this cluster");
-            }
-            known => {
-                adopted.insert(topic.id);
-                groups.push(topic_records(
-                    CatalogImages { own, newer },
-                    topic,
-                    config,
-                    known.map(|it| it.partitions.len()),
-                    maintainer,
-                ));
-            }
-        }
+        let name = adopted_name(CatalogImages { own, newer }, topic);
+        groups.push(topic_records(CatalogImages { own, newer }, topic, &name, config, maintainer));
+        adopted_names.insert(topic.id, name);
     }
-    let is_known =
-        |job: &Job| job.kind.erases() && (adopted.contains(&job.topic) || own.topics.by_id(job.topic).is_some());
-    for job in jobs.after(own.orders.latest()).map(|state| &state.order).filter(|job| is_known(job)) {
+    let name_of = |id| adopted_names.get(&id).cloned().or_else(|| Some(own.topics.by_id(id)?.name.to_string()));
+    for job in jobs.after(own.orders.latest()).map(|state| &state.order).filter(|job| job.kind.erases()) {
+        let Some(topic_name) = name_of(job.topic) else { continue };
         if is_summary(job) {
             tracing::error!(
                 order = job.id,
-                topic = job.topic_name,
+                topic = topic_name,
                 "cannot reapply an erasure job because its details are missing from the bucket. Submit this erasure \
                  again. Also resubmit any other erasure that was requested for this topic after the restored backup \
                  was taken"
@@ -102,7 +93,7 @@ pub fn records(
             continue;
         }
         let brokers = own.brokers.iter().map(|broker| broker.id).collect();
-        let job = Job { kind: JobKind::Erase, brokers, ..(**job).clone() };
+        let job = Job { kind: JobKind::Erase, topic_name, brokers, ..(**job).clone() };
         groups.push(vec![MetadataRecord::Order(JobChange::Given(Arc::new(job)))]);
     }
     groups
@@ -115,7 +106,7 @@ pub fn records(
 /// Returns the changes to users, delegation tokens and ACLs, and logs them. [`records`] starts with these.
 pub fn access_records(images: CatalogImages<'_>, config: &Config) -> Vec<MetadataRecord> {
     let CatalogImages { own, newer } = images;
-    let names = tiered_topics(images).map(|it| &*it.name);
+    let names = tiered_topics(images).filter(|it| own.topics.by_id(it.id).is_none()).map(|it| &*it.name);
     let new: Vec<&str> = names.filter(|name| own.topics.by_name(name).is_none()).collect();
     let access = adopted_access(own, newer, &new, config.broker().allow_everyone_if_no_acl_found);
     log_access(&access);
@@ -126,13 +117,8 @@ pub fn access_records(images: CatalogImages<'_>, config: &Config) -> Vec<Metadat
 /// of them is active. They may hold records that were not uploaded, which they would truncate to follow another leader.
 pub fn awaited_brokers(images: CatalogImages<'_>, maintainer: AdoptingBroker<'_>) -> BTreeSet<BrokerId> {
     let own = images.own;
-    let complete = tiered_topics(images).flat_map(|topic| {
-        let known = match own.topics.by_name(&topic.name) {
-            Some(other) if other.id != topic.id => topic.partitions.len(),
-            same => same.map_or(0, |it| it.partitions.len()),
-        };
-        topic.partitions.iter().skip(known).map(|old| maintainer.complete_replicas(topic.id, old))
-    });
+    let complete = tiered_topics(images)
+        .flat_map(|topic| missing_partitions(own, topic).map(|(_, old)| maintainer.complete_replicas(topic.id, old)));
     complete.filter(|replicas| first_active(own, replicas).is_none()).flatten().collect()
 }
 
@@ -140,6 +126,14 @@ pub fn awaited_brokers(images: CatalogImages<'_>, maintainer: AdoptingBroker<'_>
 fn tiered_topics(CatalogImages { own, newer }: CatalogImages<'_>) -> impl Iterator<Item = &Arc<Topic>> {
     let is_tiered = |topic: &&Arc<Topic>| newer.tier.of_topic(RemoteKind::Tiered, topic.id).next().is_some();
     newer.topics.iter().filter(is_tiered).filter(|topic| !own.topics.was_deleted(topic.id))
+}
+
+/// The partitions of a newer `topic` that `own` lacks, with their indexes.
+fn missing_partitions<'a>(
+    own: &ClusterImage,
+    topic: &'a Topic,
+) -> impl Iterator<Item = (PartitionIndex, &'a PartitionRegistration)> + use<'a> {
+    (0..).zip(&topic.partitions).skip(own.topics.by_id(topic.id).map_or(0, |it| it.partitions.len()))
 }
 
 fn first_active(own: &ClusterImage, brokers: &[BrokerId]) -> Option<BrokerId> {
@@ -161,18 +155,29 @@ fn log_access(records: &[MetadataRecord]) {
     }
 }
 
-/// The records that adopt one topic. `known` is the topic's partition count in `own`, if it exists there.
+/// The name that a newer `topic` has in `own` after the adoption.
+fn adopted_name(CatalogImages { own, newer }: CatalogImages<'_>, topic: &Topic) -> String {
+    if let Some(known) = own.topics.by_id(topic.id) {
+        return known.name.to_string();
+    }
+    if own.topics.by_name(&topic.name).is_none() {
+        return topic.name.to_string();
+    }
+    recovered_name(&topic.name, topic.id, |name| [own, newer].iter().any(|it| it.topics.by_name(name).is_some()))
+}
+
+/// The records that adopt one topic under `name`.
 fn topic_records(
     CatalogImages { own, newer }: CatalogImages<'_>,
     topic: &Topic,
+    name: &str,
     config: &Config,
-    known: Option<usize>,
     maintainer: AdoptingBroker<'_>,
 ) -> Vec<MetadataRecord> {
-    let name = topic.name.to_string();
-    let mut records =
-        Vec::from_iter(known.is_none().then(|| MetadataRecord::Topic { id: topic.id, name: name.clone() }));
-    let [old, new] = [own, newer].map(|image| image.settings.of(ResourceKind::Topic, &name));
+    let is_new = own.topics.by_id(topic.id).is_none();
+    let mut records = if is_new { creation_records(topic, name) } else { Vec::new() };
+    let old = own.settings.of(ResourceKind::Topic, name);
+    let new = newer.settings.of(ResourceKind::Topic, &topic.name);
     let removed = old.keys().filter(|key| !new.contains_key(*key));
     let changed = new.keys().filter(|key| old.get(*key) != new.get(*key)).chain(removed);
     let [before, after] = [&old, &new].map(|settings| TieredRetention::of(own).apply(Arc::clone(settings)));
@@ -180,17 +185,17 @@ fn topic_records(
         let limit = RetentionLimit::ALL.into_iter().find(|limit| limit.topic_key() == key);
         limit.is_some_and(|limit| is_shorter(limit.of_topic(config, &after), limit.of_topic(config, &before)))
     };
-    let changed = changed.filter(|key| known.is_none() || !is_shortened(key));
+    let changed = changed.filter(|key| is_new || !is_shortened(key));
     // Replica throttles name the brokers of a reassignment, which is not adopted.
     records.extend(changed.filter(|key| !key.ends_with(".throttled.replicas")).map(|key| MetadataRecord::Config {
         kind: ResourceKind::Topic,
-        name: name.clone(),
+        name: name.to_owned(),
         key: key.clone(),
         value: new.get(key).cloned(),
     }));
     let mut reduced = 0;
     let mut unclean = 0;
-    for (index, old) in (0..).zip(&topic.partitions).skip(known.unwrap_or(0)) {
+    for (index, old) in missing_partitions(own, topic) {
         let complete = first_active(own, &maintainer.complete_replicas(topic.id, old));
         let leader = complete.or_else(|| first_active(own, &[&old.isr[..], &old.elr, &old.replicas].concat()));
         let registration = assign_replicas(own, old, leader.unwrap_or(maintainer.id));
@@ -215,6 +220,32 @@ fn topic_records(
         );
     }
     records
+}
+
+/// The records that create a topic. ACLs match by name, so a renamed topic is restricted to super users.
+fn creation_records(topic: &Topic, name: &str) -> Vec<MetadataRecord> {
+    let creation = MetadataRecord::Topic { id: topic.id, name: name.to_owned() };
+    if name == &*topic.name {
+        return vec![creation];
+    }
+    tracing::warn!(
+        topic = %topic.name,
+        recovered_as = name,
+        "a topic in tiered storage is recovered under another name, because a different topic has its name. A DENY ACL \
+         restricts it to super users"
+    );
+    let pattern = ResourcePattern {
+        resource_type: ResourceType::Topic,
+        pattern_type: PatternType::Literal,
+        name: name.to_owned(),
+    };
+    let rule = AclRule {
+        principal: EVERYBODY.to_owned(),
+        host: WILDCARD.to_owned(),
+        operation: Operation::All,
+        permission: Permission::Deny,
+    };
+    vec![MetadataRecord::AccessControl { acl: Acl { pattern, rule }, exists: true }, creation]
 }
 
 /// Places a partition on `leader`, and on those of its brokers that `own` knows.
