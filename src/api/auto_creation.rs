@@ -15,7 +15,6 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::check_topic_name;
 use ottla_broker::internal_topics::{FailedCreations, start_auto_creation};
 use ottla_metadata::active_policies;
-use ottla_metadata::tier::TierOwnershipState;
 
 /// If the controller takes longer, the client is told that the topic is unknown, and repeats its request.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(2);
@@ -26,20 +25,14 @@ pub(crate) type PendingCreation = oneshot::Receiver<FailedCreations>;
 /// Creates the topics in the background, except those with illegal names. `None` if there is nothing to wait for.
 pub(crate) fn start<'a>(ctx: &Context, missing: impl Iterator<Item = &'a str>) -> Option<PendingCreation> {
     let legal: Vec<&str> = missing.filter(|name| check_topic_name(name).is_ok()).collect();
-    if legal.is_empty() || awaits_tiered_topics(ctx) {
+    // The client of a topic that is about to be adopted would take its name.
+    if legal.is_empty() || ctx.awaits_adoption() {
         return None;
     }
     // Topics that exceed the client's quota are not created. The client will request them again.
     let pending = start_auto_creation(&ctx.services.topics, &legal, ctx.mutations(0).quota(), ctx.admin_log())?;
     let policies = active_policies(&ctx.services.metadata)?;
     legal.iter().any(|name| policies.applies_to(name)).then_some(pending)
-}
-
-/// True while a recovered cluster has not adopted the newer topics in its bucket. A client of such a topic would take
-/// its name, so that it would be recovered under another one.
-fn awaits_tiered_topics(ctx: &Context) -> bool {
-    let ownership = TierOwnershipState::of(&ctx.services.metadata.image());
-    matches!(ownership, TierOwnershipState::Recovered(_)) && ctx.services.config.load().has_tier()
 }
 
 /// The response, with a final error for each topic that a policy rejects.

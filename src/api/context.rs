@@ -50,6 +50,7 @@ use ottla_broker::{BrokerHandles, Forwarding, deadlines};
 use ottla_config::Config;
 use ottla_connect::ConnectClusters;
 use ottla_coordinator::{GroupCoordinator, ShareCoordinator, TransactionCoordinator};
+use ottla_metadata::tier::TierOwnershipState;
 use ottla_metadata::{ClusterImage, HeartbeatConnection, Metadata, ResourceKind};
 use ottla_partitions::{Partition, Partitions};
 use ottla_peer::Connector;
@@ -322,6 +323,12 @@ impl Context {
             peer: self.connection.peer,
             connection: self.connection.id,
         }
+    }
+
+    /// True while a recovered cluster has not adopted the newer topics and erasure jobs in its bucket.
+    pub(crate) fn awaits_adoption(&self) -> bool {
+        let ownership = TierOwnershipState::of(&self.services.metadata.image());
+        matches!(ownership, TierOwnershipState::Recovered(_)) && self.services.config.load().has_tier()
     }
 }
 

@@ -73,9 +73,9 @@ pub async fn adopt(parts: &TierContext, scope: AdoptionScope) -> Result<WallMill
         }
         let own = parts.metadata.image();
         let config = parts.config.load_full();
-        let archived = archive::erasures_after(parts, newer, own.orders.latest()).await?;
-        let jobs = with_archived(&newer.orders, &archived);
         let images = CatalogImages { own: &own, newer };
+        let archived = archive::erasures_after(parts, newer, catalog::last_shared_job(images, extends)).await?;
+        let jobs = with_archived(&newer.orders, &archived);
         let records = with_maintainer(parts, |broker| catalog::records(images, &jobs, &config, extends, broker));
         submit(parts, records).await?;
     }

@@ -138,6 +138,13 @@ pub(super) async fn list(ctx: &Context, requested: JobsRequest) -> Result<JobLis
 }
 
 pub(super) async fn page(ctx: &Context, requested: JobPageRequest) -> Result<JobPage, ApiError> {
+    // `restore-topic` asks only once, so it would miss the erasures that are only in the bucket.
+    let is_for_restore = requested.with_hashes && !requested.topics.is_empty() && !requested.is_for_mirror;
+    if is_for_restore && ctx.awaits_adoption() {
+        let why = "cannot list the erasures of a topic: this restored cluster has not loaded the newer jobs from \
+            tiered storage yet. Run `ottla status` to see why";
+        return Err(ApiError::new(ErrorCode::LeaderNotAvailable, why));
+    }
     page_of(ctx, &ctx.services.metadata.image(), requested.after.saturating_add(1)..=u32::MAX, &requested, PAGE_BYTES)
         .await
 }

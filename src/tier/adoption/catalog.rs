@@ -80,7 +80,14 @@ pub fn records(
         adopted_names.insert(topic.id, name);
     }
     let name_of = |id| adopted_names.get(&id).cloned().or_else(|| Some(own.topics.by_id(id)?.name.to_string()));
-    for job in jobs.after(own.orders.latest()).map(|state| &state.order).filter(|job| job.kind.erases()) {
+    let later = jobs.after(last_shared_job(CatalogImages { own, newer }, extends)).map(|state| &state.order);
+    // An interrupted adoption may have added a job under a new ID.
+    let is_added = |job: &Job| {
+        job.id <= own.orders.latest()
+            && own.orders.of_topic(job.topic).any(|it| it.order.salt == job.salt && it.order.hashes == job.hashes)
+    };
+    let mut id = own.orders.latest();
+    for job in later.filter(|job| job.kind.erases() && !is_added(job)) {
         let Some(topic_name) = name_of(job.topic) else { continue };
         if is_summary(job) {
             tracing::error!(
@@ -93,7 +100,8 @@ pub fn records(
             continue;
         }
         let brokers = own.brokers.iter().map(|broker| broker.id).collect();
-        let job = Job { kind: JobKind::Erase, topic_name, brokers, ..(**job).clone() };
+        id = job.id.max(id + 1);
+        let job = Job { id, kind: JobKind::Erase, topic_name, brokers, ..(**job).clone() };
         groups.push(vec![MetadataRecord::Order(JobChange::Given(Arc::new(job)))]);
     }
     groups
@@ -101,6 +109,13 @@ pub fn records(
         .filter(|group| !group.is_empty())
         .map(|group| group.into_iter().map(ClusterRecord::Base).collect())
         .collect()
+}
+
+/// The ID above which the jobs of `newer` are adopted. A job of `own` with a higher ID than all of them was started
+/// after the recovery, while `ottla.tier.url` was unset. The adopted jobs then get new IDs, because IDs must increase.
+pub fn last_shared_job(CatalogImages { own, newer }: CatalogImages<'_>, extends: bool) -> u32 {
+    let limit = if extends { newer.orders.latest() } else { u32::MAX };
+    own.orders.iter().map(|state| state.order.id).rfind(|id| *id <= limit).unwrap_or(0)
 }
 
 /// Returns the changes to users, delegation tokens and ACLs, and logs them. [`records`] starts with these.
