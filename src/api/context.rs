@@ -327,8 +327,8 @@ impl Context {
 
     /// True while a recovered cluster has not adopted the newer topics and erasure jobs in its bucket.
     pub(crate) fn awaits_adoption(&self) -> bool {
-        let ownership = TierOwnershipState::of(&self.services.metadata.image());
-        matches!(ownership, TierOwnershipState::Recovered(_)) && self.services.config.load().has_tier()
+        TierOwnershipState::of(&self.services.metadata.image()).awaits_adoption()
+            && self.services.config.load().has_tier()
     }
 }
 

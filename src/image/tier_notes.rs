@@ -37,6 +37,9 @@ pub enum TierNote {
     /// The records that were removed, and the packs that were rewritten, for an open job.
     RecordsRemoved(u32),
     PacksRewritten(u32),
+    /// While an adoption is pending, the ID of the newest job that the recovered metadata had. Later jobs are not part
+    /// of the bucket's history.
+    RecoveredJob,
 }
 
 /// Whether a cluster may change its bucket.
@@ -79,6 +82,7 @@ impl TierNote {
             TierNote::PointIntervalMs => "point.interval.ms".into(),
             TierNote::GarbageSinceMs => "garbage.since.ms".into(),
             TierNote::AdoptedOrder => "adopted.order".into(),
+            TierNote::RecoveredJob => "recovered.job".into(),
             TierNote::MissingRanges => "missing.ranges".into(),
             TierNote::RecordsRemoved(job) => format!("records.removed.{job}"),
             TierNote::PacksRewritten(job) => format!("packs.rewritten.{job}"),
@@ -102,6 +106,11 @@ impl TierOwnershipState {
         matches!(self, TierOwnershipState::Recovered(_) | TierOwnershipState::Rebuilding(_))
     }
 
+    /// True while the bucket may have topics, schemas and erasure jobs that are newer than the recovered metadata.
+    pub fn awaits_adoption(self) -> bool {
+        matches!(self, TierOwnershipState::Recovered(_) | TierOwnershipState::Rebuilding(true))
+    }
+
     /// The records that store this state, for the notes that differ from those in `image`.
     pub fn records(self, image: &ClusterImage) -> Vec<MetadataRecord> {
         let set = match self {
@@ -113,8 +122,12 @@ impl TierOwnershipState {
         let all = [TierNote::Recovered, TierNote::Rebuilding, TierNote::Adopted];
         let values = all.map(|note| (note, set.filter(|(of, _)| *of == note).map(|(_, value)| value)));
         let changed = values.into_iter().filter(|(note, value)| note.get(image) != *value);
-        let is_adopted = !self.awaits_manifest() && recovered_access(image).is_some();
-        changed.map(|(note, it)| note.record(it)).chain(is_adopted.then(|| recovered_access_record(None))).collect()
+        let mut records = Vec::from_iter(changed.map(|(note, it)| note.record(it)));
+        if !self.awaits_manifest() {
+            records.extend(recovered_access(image).map(|_| recovered_access_record(None)));
+            records.extend(TierNote::RecoveredJob.get(image).map(|_| TierNote::RecoveredJob.record(None)));
+        }
+        records
     }
 }
 

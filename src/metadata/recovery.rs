@@ -22,7 +22,7 @@ use ottla_image::partitions::{PartitionRegistration, directory};
 use ottla_image::record::MetadataRecord;
 use ottla_image::restored_producers::with_restored_producers;
 use ottla_image::tier::{TierOwner, TierRecord};
-use ottla_image::tier_notes::TierOwnershipState;
+use ottla_image::tier_notes::{TierNote, TierOwnershipState};
 use ottla_image::{ClusterImage, ClusterRecord, ImageIndex, extended_records, replay_records};
 
 /// A recovery raises every epoch by at least this much.
@@ -159,16 +159,27 @@ impl Recovery {
         if !before.tier.is_used() {
             return Vec::new();
         }
-        let standing = match TierOwnershipState::of(before) {
+        let previous = TierOwnershipState::of(before);
+        let standing = match previous {
             _ if self.is_alone => TierOwnershipState::ReadOnly,
-            TierOwnershipState::Owner => TierOwnershipState::Recovered(before.index.next_offset),
+            // A cluster that was waiting to claim the bucket may have claimed it since.
+            TierOwnershipState::Owner | TierOwnershipState::Adopted(_) => {
+                TierOwnershipState::Recovered(before.index.next_offset)
+            }
             TierOwnershipState::Rebuilding(_) => TierOwnershipState::Rebuilding(true),
             standing => standing,
         };
         let owner = before.tier.owner;
-        let owner = TierOwner { token: self.id, previous: self.id, other: Some(owner.generation), ..owner };
+        // An earlier adoption still holds unless the bucket was claimed since, so keep its point and generation.
+        let adopted_ms = TierNote::Adopted.get(before).filter(|_| standing.awaits_adoption());
+        let other = owner.other.filter(|_| adopted_ms.is_some()).unwrap_or(owner.generation);
+        let owner = TierOwner { token: self.id, previous: self.id, other: Some(other), ..owner };
         let mut records = standing.records(before);
+        records.extend(adopted_ms.map(|point_ms| TierNote::Adopted.record(Some(point_ms))));
         records.extend(digests_record(before).filter(|_| standing.awaits_manifest()));
+        if standing.awaits_adoption() && !previous.awaits_adoption() {
+            records.push(TierNote::RecoveredJob.record(Some(before.orders.latest().into())));
+        }
         records.push(MetadataRecord::Tier(TierRecord::Owner(owner)));
         records
     }

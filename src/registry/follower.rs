@@ -180,9 +180,7 @@ impl TopicFollower {
 
     /// True while the cluster's bucket may hold schemas that the topic lacks.
     fn awaits_adoption(&self) -> bool {
-        let standing = TierOwnershipState::of(&self.image());
-        let went_back = matches!(standing, TierOwnershipState::Recovered(_) | TierOwnershipState::Rebuilding(true));
-        went_back && self.parts.config.load().has_tier()
+        TierOwnershipState::of(&self.image()).awaits_adoption() && self.parts.config.load().has_tier()
     }
 
     /// The first epoch after the cutover of the topic's mirror, if records may have been left behind on another

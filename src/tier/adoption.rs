@@ -45,7 +45,7 @@ pub enum AdoptionScope {
     /// Only the current locations of the records that the manifest already covers, because the local logs may have
     /// diverged.
     OwnOffsets,
-    /// Everything that the packs hold, without using restore points or indexes. Nothing is produced in the meantime.
+    /// Everything that the packs hold, without using manifests or indexes. Nothing is produced in the meantime.
     /// Unless `extends` is set, no offset that a local log has is adopted, because packs from an earlier history may
     /// hold different records there.
     Rebuild { extends: bool },
@@ -68,17 +68,10 @@ pub async fn adopt(parts: &TierContext, scope: AdoptionScope) -> Result<WallMill
     let newer = newer_image(parts, scope, newest).await?;
     let extends = scope.extends();
     if let Some(newer) = &newer {
-        if extends {
-            await_in_sync_brokers(parts, newer).await?;
-        }
-        let own = parts.metadata.image();
-        let config = parts.config.load_full();
-        let images = CatalogImages { own: &own, newer };
-        let archived = archive::erasures_after(parts, newer, catalog::last_shared_job(images, extends)).await?;
-        let jobs = with_archived(&newer.orders, &archived);
-        let records = with_maintainer(parts, |broker| catalog::records(images, &jobs, &config, extends, broker));
-        submit(parts, records).await?;
+        adopt_catalog(parts, newer, extends).await?;
     }
+    let newest_job = newer.as_ref().map_or(0, |it| it.orders.latest());
+    let newer = newer.filter(|_| !scope.is_rebuild());
     let own = parts.metadata.image();
     let mut stored = BTreeMap::new();
     parts.packs_for_scan().visit(&mut |id, bytes| _ = stored.insert(id, bytes)).await?;
@@ -117,7 +110,7 @@ pub async fn adopt(parts: &TierContext, scope: AdoptionScope) -> Result<WallMill
     let missing = wanted.complete(&sources, &found);
     log_losses(&sources, &wanted, &missing);
     let groups = wanted.records(&sources, &found);
-    let job = found.newest_job.max(newer.as_ref().map_or(0, |it| it.orders.latest()));
+    let job = found.newest_job.max(newest_job);
     let notes = [
         Some((TierNote::MissingRanges, missing.len() as i64)),
         Some((TierNote::AdoptedOrder, i64::from(job).max(TierNote::AdoptedOrder.get(&own).unwrap_or(0)))),
@@ -132,6 +125,22 @@ pub async fn adopt(parts: &TierContext, scope: AdoptionScope) -> Result<WallMill
         tracing::info!(?scope, "updated the tiered storage manifest from the bucket");
     }
     Ok(newest.map_or(0, |(_, written_ms)| written_ms))
+}
+
+/// Adopts the topics, settings, access control and erasure jobs of a newer restore point.
+async fn adopt_catalog(parts: &TierContext, newer: &ClusterImage, extends: bool) -> Result<(), TierError> {
+    if extends {
+        await_in_sync_brokers(parts, newer).await?;
+    }
+    let own = parts.metadata.image();
+    let config = parts.config.load_full();
+    let images = CatalogImages { own: &own, newer };
+    let last_shared = catalog::last_shared_job(images, extends);
+    let archived = archive::erasures_after(parts, newer, last_shared).await?;
+    let all_jobs = with_archived(&newer.orders, &archived);
+    let jobs = Vec::from_iter(all_jobs.after(last_shared).map(|state| &*state.order));
+    let records = with_maintainer(parts, |broker| catalog::records(images, &jobs, &config, extends, broker));
+    submit(parts, records).await
 }
 
 /// Calls `decide` with this broker.
@@ -209,18 +218,25 @@ async fn newer_image(
     let offset = match scope {
         AdoptionScope::Everything { since } => since,
         // This cluster's metadata offsets have advanced independently since it diverged from the bucket's owner.
-        AdoptionScope::OwnOffsets => 0,
-        AdoptionScope::Rebuild { .. } => return Ok(None),
+        AdoptionScope::OwnOffsets | AdoptionScope::Rebuild { extends: true } => 0,
+        AdoptionScope::Rebuild { extends: false } => return Ok(None),
     };
     let Some((name, written_ms)) = newest else { return Ok(None) };
     let is_announced = TierNote::PointMs.get(&own).is_some_and(|last_ms| written_ms < last_ms);
-    let is_known = scope == AdoptionScope::OwnOffsets && TierNote::PointMs.get(&own) == Some(written_ms);
     let generation = own.tier.owner.generation;
+    // This cluster announces its own points before it writes them, so only their offsets show which is newer.
+    let is_ordered_by_offset = matches!(scope, AdoptionScope::Everything { .. }) && name.generation == generation;
+    let is_known = !is_ordered_by_offset && TierNote::PointMs.get(&own) == Some(written_ms);
     if is_known || name <= (RestorePointName { generation, offset }) || (name.generation == generation && is_announced)
     {
         return Ok(None);
     }
     match parts.packs().read_restore_point(name).await {
+        Err(failure @ (TierError::Unreadable(_) | TierError::Missing(_))) if scope.is_rebuild() => {
+            tracing::error!(%name, %failure, "cannot read the latest restore point. Repeat every erasure and every \
+                change of users and ACLs that was made after the backup was taken");
+            Ok(None)
+        }
         // The packs alone are sufficient, unless there are indexes.
         Err(TierError::Unreadable(why)) if indexes_of(&own.tier).summaries().next().is_none() => {
             tracing::warn!(%name, why, "the latest restore point (metadata snapshot) is unreadable, so recovery will \

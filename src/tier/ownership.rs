@@ -235,7 +235,12 @@ async fn catch_up(parts: &TierContext, image: &ClusterImage, found: i64) -> Resu
         TierOwnershipState::Recovered(offset) => AdoptionScope::Everything { since: offset },
         _ => AdoptionScope::Rebuild { extends: standing == TierOwnershipState::Rebuilding(true) },
     };
-    let point_ms = if found > 0 { adopt(parts, scope).await? } else { 0 };
+    // The cluster has accepted writes since an earlier adoption, and the same owner's later packs would replace them.
+    let point_ms = match TierNote::Adopted.get(image) {
+        Some(point_ms) if before.other == Some(found) => point_ms,
+        _ if found > 0 => adopt(parts, scope).await?,
+        _ => 0,
+    };
     // The manifest is now newer than that restore point, so following the owner must not revert to it.
     let noted_ms = TierNote::PointMs.get(image).unwrap_or(0).max(point_ms);
     parts.change_manifest(ManifestChange::Notes(vec![(TierNote::PointMs, noted_ms)])).await?;

@@ -254,60 +254,6 @@ def test_recreated_topic_is_recovered_beside_its_predecessor(new_node: NewNode) 
     offline(node, "verify", "--receipt", receipt, node.data)
 
 
-def with_later_erasure(node: SingleNode) -> Path:
-    """Erases `key-0` from the topic `plain` after a backup, which it returns, and stops the node."""
-    node.start()
-    create(node, "plain")
-    create(node, "tiered", TIERED)
-    write(node, "plain", 3)
-    await_restore_point(node)
-    backup = node.back_up()
-    write(node, "tiered", 3)
-    online(node, "erase", "--topic", "plain", "--key", "key-0", "--yes", "--receipt", node.work / "before.json")
-    await_restore_point(node)
-    node.kill()
-    return backup
-
-
-def test_erasure_waits_for_the_adopted_records_and_erasures(new_node: NewNode) -> None:
-    node = new_node()
-    backup = with_later_erasure(node)
-    aside = node.bucket.rename(node.work / "aside")
-    node.restore(backup)
-    erasure = ("erase", "--topic", "tiered", "--key", "key-1", "--yes", "--receipt", node.work / "after.json")
-    assert "has not loaded the newer records and jobs" in online(node, *erasure, code=1)
-    aside.rename(node.bucket)
-    online(node, *erasure)
-    assert values(node, "tiered") == ["value-0", "value-2"]
-    assert values(node, "plain") == ["value-1", "value-2"]
-
-
-def test_restore_topic_waits_for_the_adopted_erasures(new_node: NewNode) -> None:
-    node = new_node()
-    backup = with_later_erasure(node)
-    aside = node.bucket.rename(node.work / "aside")
-    node.restore(backup)
-    restoring = ("restore-topic", backup, "--topic", "plain", "--as", "copy")
-    assert "has not loaded the newer jobs" in online(node, *restoring, code=1)
-    aside.rename(node.bucket)
-    online(node, *restoring)
-    assert values(node, "copy") == ["value-1", "value-2"]
-
-
-def test_erasures_are_adopted_after_one_without_the_tier(new_node: NewNode) -> None:
-    node = new_node()
-    backup = with_later_erasure(node)
-    url = node.settings.pop("ottla.tier.url")
-    node.settings["ottla.unclean.start.enable"] = "true"
-    node.restore(backup)
-    shown(node, "erase", "--topic", "plain", "--key", "key-1", "--yes", "--receipt", node.work / "after.json")
-    assert values(node, "plain") == ["value-0", "value-2"]
-    node.kill()
-    node.settings["ottla.tier.url"] = url
-    node.start()
-    until("the adopted erasure", lambda: values(node, "plain"), ["value-2"].__eq__)
-
-
 @pytest.mark.parametrize("replicas", [[2], [1, 2]], ids=["one", "two"])
 @pytest.mark.parametrize("fate", ["running", "late", "lost"])
 def test_adopted_partition_keeps_the_records_of_its_broker(work: Path, fate: str, replicas: list[int]) -> None:

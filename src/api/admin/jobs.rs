@@ -138,7 +138,8 @@ pub(super) async fn list(ctx: &Context, requested: JobsRequest) -> Result<JobLis
 }
 
 pub(super) async fn page(ctx: &Context, requested: JobPageRequest) -> Result<JobPage, ApiError> {
-    // `restore-topic` asks only once, so it would miss the erasures that are only in the bucket.
+    // `restore-topic` requests the list once, so it would miss the erasures that are only in the bucket. The broker
+    // rejects the request, rather than marking the response, because an older CLI would ignore such a mark.
     let is_for_restore = requested.with_hashes && !requested.topics.is_empty() && !requested.is_for_mirror;
     if is_for_restore && ctx.awaits_adoption() {
         let why = "cannot list the erasures of a topic: this restored cluster has not loaded the newer jobs from \

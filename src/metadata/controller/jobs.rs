@@ -91,9 +91,7 @@ pub fn has_bucket(image: &ClusterImage) -> bool {
 /// Fails while a recovered cluster may still adopt jobs and records from its bucket. A new job would have a higher ID
 /// than those jobs, so they could not be adopted, and its end offsets would exclude those records.
 pub(super) fn check_adoption_ended(image: &ClusterImage) -> Result<(), ApiError> {
-    let state = TierOwnershipState::of(image);
-    let is_pending = matches!(state, TierOwnershipState::Recovered(_) | TierOwnershipState::Rebuilding(true));
-    if is_pending && Capability::Tier.is_declared_by_any(image) {
+    if TierOwnershipState::of(image).awaits_adoption() && Capability::Tier.is_declared_by_any(image) {
         let why = "this restored cluster has not loaded the newer records and jobs from tiered storage yet. Run `ottla \
             status` to see why";
         return Err(ApiError::new(ErrorCode::LeaderNotAvailable, why));

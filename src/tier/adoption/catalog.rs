@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use ottla_base::ids::{BrokerId, PartitionIndex, TopicId};
 use ottla_config::Config;
-use ottla_metadata::jobs::{Jobs, is_summary};
-use ottla_metadata::tier::RemoteKind;
+use ottla_metadata::jobs::is_summary;
+use ottla_metadata::tier::{RemoteKind, TierNote};
 use ottla_metadata::tier_retention::{RetentionLimit, TieredRetention, is_shorter};
 use ottla_metadata::{
     ClusterImage, ClusterRecord, EPOCH_STRIDE, Job, JobChange, JobKind, MetadataRecord, PartitionRegistration,
@@ -56,10 +56,10 @@ impl AdoptingBroker<'_> {
 
 /// Returns the metadata records, in groups, that bring `own` up to date with `newer`. Topics and settings are adopted
 /// only if the cluster `extends` its logs to those of `newer`. `maintainer` becomes the leader of any partition that
-/// has no active broker. `jobs` are the jobs of `newer`, including archived ones.
+/// has no active broker. `jobs` are the jobs of `newer` after [`last_shared_job`], including archived ones.
 pub fn records(
     CatalogImages { own, newer }: CatalogImages<'_>,
-    jobs: &Jobs,
+    jobs: &[&Job],
     config: &Config,
     extends: bool,
     maintainer: AdoptingBroker<'_>,
@@ -80,30 +80,7 @@ pub fn records(
         adopted_names.insert(topic.id, name);
     }
     let name_of = |id| adopted_names.get(&id).cloned().or_else(|| Some(own.topics.by_id(id)?.name.to_string()));
-    let later = jobs.after(last_shared_job(CatalogImages { own, newer }, extends)).map(|state| &state.order);
-    // An interrupted adoption may have added a job under a new ID.
-    let is_added = |job: &Job| {
-        job.id <= own.orders.latest()
-            && own.orders.of_topic(job.topic).any(|it| it.order.salt == job.salt && it.order.hashes == job.hashes)
-    };
-    let mut id = own.orders.latest();
-    for job in later.filter(|job| job.kind.erases() && !is_added(job)) {
-        let Some(topic_name) = name_of(job.topic) else { continue };
-        if is_summary(job) {
-            tracing::error!(
-                order = job.id,
-                topic = topic_name,
-                "cannot reapply an erasure job because its details are missing from the bucket. Submit this erasure \
-                 again. Also resubmit any other erasure that was requested for this topic after the restored backup \
-                 was taken"
-            );
-            continue;
-        }
-        let brokers = own.brokers.iter().map(|broker| broker.id).collect();
-        id = job.id.max(id + 1);
-        let job = Job { id, kind: JobKind::Erase, topic_name, brokers, ..(**job).clone() };
-        groups.push(vec![MetadataRecord::Order(JobChange::Given(Arc::new(job)))]);
-    }
+    groups.extend(erasure_records(own, jobs, name_of).into_iter().map(|record| vec![record]));
     groups
         .into_iter()
         .filter(|group| !group.is_empty())
@@ -111,11 +88,15 @@ pub fn records(
         .collect()
 }
 
-/// The ID above which the jobs of `newer` are adopted. A job of `own` with a higher ID than all of them was started
-/// after the recovery, while `ottla.tier.url` was unset. The adopted jobs then get new IDs, because IDs must increase.
+/// The ID above which the jobs of `newer` are adopted. `own` may have jobs with higher IDs, which were started after
+/// the recovery while `ottla.tier.url` was unset. The adopted jobs then get new IDs, because IDs must increase.
 pub fn last_shared_job(CatalogImages { own, newer }: CatalogImages<'_>, extends: bool) -> u32 {
-    let limit = if extends { newer.orders.latest() } else { u32::MAX };
-    own.orders.iter().map(|state| state.order.id).rfind(|id| *id <= limit).unwrap_or(0)
+    if !extends {
+        return own.orders.latest();
+    }
+    // A recovery by an earlier release leaves no note.
+    let estimate = || own.orders.iter().map(|state| state.order.id).rfind(|id| *id <= newer.orders.latest());
+    TierNote::RecoveredJob.get(own).and_then(|id| u32::try_from(id).ok()).or_else(estimate).unwrap_or(0)
 }
 
 /// Returns the changes to users, delegation tokens and ACLs, and logs them. [`records`] starts with these.
@@ -135,6 +116,46 @@ pub fn awaited_brokers(images: CatalogImages<'_>, maintainer: AdoptingBroker<'_>
     let complete = tiered_topics(images)
         .flat_map(|topic| missing_partitions(own, topic).map(|(_, old)| maintainer.complete_replicas(topic.id, old)));
     complete.filter(|replicas| first_active(own, replicas).is_none()).flatten().collect()
+}
+
+/// The records that start the erasures among `jobs` again. `name_of` returns a topic's name after the adoption.
+fn erasure_records(
+    own: &ClusterImage,
+    jobs: &[&Job],
+    name_of: impl Fn(TopicId) -> Option<String>,
+) -> Vec<MetadataRecord> {
+    // An interrupted adoption may have added a job, possibly under a new ID.
+    let added = BTreeSet::from_iter(own.orders.iter().map(|it| (it.order.topic, it.order.salt, &it.order.hashes)));
+    let is_added = |job: &Job| added.contains(&(job.topic, job.salt, &job.hashes));
+    let mut records = Vec::new();
+    let mut id = own.orders.latest();
+    let mut reused_names = BTreeSet::new();
+    for job in jobs.iter().copied().filter(|job| job.kind.erases() && !is_added(job)) {
+        let is_reused = own.topics.by_name(&job.topic_name).is_some_and(|topic| topic.id != job.topic);
+        if is_reused && reused_names.insert(&job.topic_name) {
+            tracing::warn!(
+                topic = job.topic_name,
+                "erasures that were requested after the backup apply to a different topic with this name. If the \
+                 restored topic contains the same keys, submit them again"
+            );
+        }
+        let Some(topic_name) = name_of(job.topic) else { continue };
+        if is_summary(job) {
+            tracing::error!(
+                order = job.id,
+                topic = topic_name,
+                "cannot reapply an erasure job because its details are missing from the bucket. Submit this erasure \
+                 again. Also resubmit any other erasure that was requested for this topic after the restored backup \
+                 was taken"
+            );
+            continue;
+        }
+        let brokers = own.brokers.iter().map(|broker| broker.id).collect();
+        id = job.id.max(id + 1);
+        let job = Job { id, kind: JobKind::Erase, topic_name, brokers, ..job.clone() };
+        records.push(MetadataRecord::Order(JobChange::Given(Arc::new(job))));
+    }
+    records
 }
 
 /// The topics of `newer` that have records in the bucket, and that `own` has not deleted.
