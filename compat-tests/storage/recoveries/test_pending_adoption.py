@@ -64,16 +64,20 @@ def test_restore_topic_waits_for_the_adopted_erasures(new_node: NewNode) -> None
     assert values(node, "copy") == ["value-1", "value-2"]
 
 
-def test_erasures_are_adopted_after_one_without_the_tier(new_node: NewNode) -> None:
-    node = new_node()
-    backup = with_later_erasure(node)
+def erase_without_tier(node: SingleNode, backup: Path) -> None:
+    """Restores the backup without the tier, and erases `key-1` from `plain`. The next start has the tier again."""
     url = node.settings.pop("ottla.tier.url")
     node.settings["ottla.unclean.start.enable"] = "true"
     node.restore(backup)
-    shown(node, "erase", "--topic", "plain", "--key", "key-1", "--yes", "--receipt", node.work / "after.json")
+    shown(node, "erase", "--topic", "plain", "--key", "key-1", "--yes", "--receipt", node.work / "without.json")
     assert values(node, "plain") == ["value-0", "value-2"]
-    node.kill()
     node.settings["ottla.tier.url"] = url
+
+
+def test_erasures_are_adopted_after_one_without_the_tier(new_node: NewNode) -> None:
+    node = new_node()
+    erase_without_tier(node, with_later_erasure(node))
+    node.kill()
     node.start()
     until("the adopted erasure", lambda: values(node, "plain"), ["value-2"].__eq__)
 
@@ -82,13 +86,8 @@ def test_erasures_are_adopted_from_a_history_with_a_later_job(new_node: NewNode)
     """The job that ran without the tier has an ID between those of the two jobs in the bucket."""
     node = new_node()
     first = with_later_erasure(node)
-    url = node.settings.pop("ottla.tier.url")
-    node.settings["ottla.unclean.start.enable"] = "true"
-    node.restore(first)
-    shown(node, "erase", "--topic", "plain", "--key", "key-1", "--yes", "--receipt", node.work / "without.json")
-    assert values(node, "plain") == ["value-0", "value-2"]
+    erase_without_tier(node, first)
     second = node.back_up()
-    node.settings["ottla.tier.url"] = url
     node.restore(first)
     node.await_adoption("tiered")
     online(node, "erase", "--topic", "tiered", "--key", "key-2", "--yes", "--receipt", node.work / "later.json")
