@@ -85,9 +85,12 @@ def free_ports(count):
     The system gives higher ones to outgoing connections, one of which could have the port of a broker that restarts.
     """
     first, last = map(int, os.environ.get("OTTLA_PORTS", "20000-29999").split("-"))
+    untried = list(range(first, last + 1))
     ports = []
     while len(ports) < count:
-        port = CHANCE.randint(first, last)
+        if not untried:
+            raise RuntimeError(f"no free port is left in {first}-{last}: set OTTLA_PORTS to a larger range")
+        port = untried.pop(CHANCE.randrange(len(untried)))
         # The claim comes first: to try the port of another run could keep its broker from starting.
         if not claim(port):
             continue
