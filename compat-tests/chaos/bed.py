@@ -145,11 +145,13 @@ class Bed:
 
     until = staticmethod(until)
 
-    def begin(self, settings=None, replicas=3):
+    def begin(self, settings=None, replicas=3, pipelined=True):
         """Creates the topic and begins the load; every partition has been acknowledged something."""
         self.create(TOPIC, self.partitions, settings, replicas)
         self.whole()
         producer = {"acks": "all", "enable.idempotence": True, **QUICK_CLIENT, **self.renumbering.settings}
+        if not pipelined:
+            producer.update(load.ONE_IN_FLIGHT)
         self.ledger = load.Ledger(self.cluster.bootstrap, TOPIC, self.partitions, LENGTH, producer, PAUSE_S)
         self.witness = Witness(self.cluster.bootstrap, TOPIC, self.partitions)
         self.ledger.start()

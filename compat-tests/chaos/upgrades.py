@@ -34,7 +34,7 @@ class Older:
 
 def upgraded(bed, report):
     """38: fails if old and new do not understand each other, or do not agree on what was decided."""
-    bed.begin()
+    bed.begin(pipelined=False)
     bed.cluster.target.program = bed.stage.newer
     for node in bed.nodes:
         node.stop()
@@ -142,7 +142,7 @@ def inherited(at_once):
     """The scenario for nodes that are replaced one by one, or all at once after a kill."""
     def scenario(bed, report):
         """38: fails if anything that the older nodes stored is missing or different."""
-        bed.begin()
+        bed.begin(pipelined=False)
         write_everything(bed)
         before = everything(bed)
         bed.cluster.target.program = bed.stage.newer

@@ -16,6 +16,9 @@ from confluent_kafka.admin import (AdminClient, AlterConfigOpType, ConfigEntry, 
 from harness.waiting import until
 
 TIMEOUT_S = 60
+# Producer settings for releases before 0.2. They report a sequence gap if they become the leader between two in-flight
+# batches, and librdkafka then sends records that are already stored again, under a new epoch.
+ONE_IN_FLIGHT = {"max.in.flight": 1}
 # Random, so that no codec and no file system makes it smaller than it looks.
 NOISE = random.Random(4).randbytes(1 << 20)
 

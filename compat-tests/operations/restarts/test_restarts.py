@@ -52,12 +52,12 @@ def await_in_sync(cluster: Cluster, ledger: load.Ledger) -> None:
 
 
 @contextmanager
-def under_load(cluster: Cluster) -> Iterator[load.Ledger]:
+def under_load(cluster: Cluster, pipelined: bool = True) -> Iterator[load.Ledger]:
     """Runs the cluster under an idempotent producer with acks=all; afterwards every record must be there once."""
     with cluster:
         load.create_topic(cluster.bootstrap, TOPIC, PARTITIONS, replicas=3)
-        ledger = load.Ledger(cluster.bootstrap, TOPIC, PARTITIONS, 100,
-                             {"enable.idempotence": True, "log_level": 0}, pause_s=0.005)
+        producer = {"enable.idempotence": True, "log_level": 0, **({} if pipelined else load.ONE_IN_FLIGHT)}
+        ledger = load.Ledger(cluster.bootstrap, TOPIC, PARTITIONS, 100, producer, pause_s=0.005)
         ledger.start()
         await_in_sync(cluster, ledger)
         yield ledger
@@ -143,7 +143,7 @@ def test_mixed(work: Path) -> None:
     """One node after the other is killed and comes back as this program; at every stage all are killed, too."""
     cluster = Cluster(work, 3, DEFAULTS, old_program())
     new = ClusterTarget(Target.from_env())
-    with under_load(cluster) as ledger:
+    with under_load(cluster, pipelined=False) as ledger:
         for node in cluster.nodes:
             node.target = new
             for nodes in ([node], [controller(cluster)], cluster.nodes):
@@ -159,7 +159,7 @@ def test_pauses(work: Path, report: Report) -> None:
     for name, target in programs.items():
         seconds: dict[str, list[float]] = {}
         cluster = Cluster(work / name, 3, DEFAULTS, target)
-        with under_load(cluster) as ledger:
+        with under_load(cluster, pipelined=name == "new") as ledger:
             for turn in range(KILLS // 3):
                 for kind in ("one", "controller", "all"):
                     nodes = {"one": [another(cluster, turn)], "controller": [controller(cluster)], "all": cluster.nodes}

@@ -91,13 +91,16 @@ def use_binary(node: Node, binary: str) -> None:
 
 
 @contextmanager
-def under_load(cluster: OperatedCluster, settings: dict[str, str] | None = None) -> Iterator[Rollout]:
-    """Runs the cluster with an acks=all producer. Afterwards, every acknowledged record must be there exactly once."""
+def under_load(cluster: OperatedCluster, settings: dict[str, str] | None = None,
+               pipelined: bool = False) -> Iterator[Rollout]:
+    """Runs the cluster with an acks=all producer. Afterwards, every acknowledged record must be there exactly once.
+
+    The producer may be `pipelined` only if no node runs a release before 0.2."""
+    producer = {"acks": "all", "enable.idempotence": True, "log_level": 0, **({} if pipelined else load.ONE_IN_FLIGHT)}
     with cluster:
         cluster.create("load", {"min.insync.replicas": "2", **(settings or {})}, 3, PARTITIONS)
         bootstrap = ",".join(node.bootstrap for node in cluster.running())
-        ledger = load.Ledger(bootstrap, "load", PARTITIONS, RECORD_BYTES,
-                             {"acks": "all", "enable.idempotence": True, "log_level": 0}, pause_s=0.01)
+        ledger = load.Ledger(bootstrap, "load", PARTITIONS, RECORD_BYTES, producer, pause_s=0.01)
         ledger.start()
         try:
             ledger.await_every_partition()

@@ -15,7 +15,7 @@ VERSION_0_2 = os.environ["OTTLA_LEVEL_7_BIN"]
 def test_upgrade_from_0_2_and_back(tmp_path: Path) -> None:
     """The topic under load is encrypted and tiered. Each version reads what the other wrote with every feature."""
     cluster = OperatedCluster(tmp_path, 3, settings=gated.node_settings(tmp_path), binary=VERSION_0_2)
-    with under_load(cluster, {**ENCRYPTED, **tiered.TIERED}) as rollout:
+    with under_load(cluster, {**ENCRYPTED, **tiered.TIERED}, pipelined=True) as rollout:
         gated.use_all(cluster, "before")
 
         install_everywhere(rollout, NEW)
