@@ -40,7 +40,8 @@ def wide_schema(name: str, fields: int) -> str:
 def test_produce_requests(tmp_path: Path) -> None:
     with Site(tmp_path, settings=SMALL_NODE) as site, within_limit(site):
         create(site, "t")
-        for size, possible in ((31 * MIB, {413}), (4 * MIB, {413}), (200_000, {200, 429})):
+        # A body of 4 MiB is found too dense only after it is read, and the wait for memory to read it has a time limit.
+        for size, possible in ((31 * MIB, {413}), (4 * MIB, {413, 429}), (200_000, {200, 429})):
             body = dense_body(size)
             found = statuses(50, lambda: site.rest().post("/topics/t", body, kind=JSON_RECORDS))  # noqa: B023
             assert set(found) <= possible and min(possible) in found, found
