@@ -48,7 +48,6 @@ struct OpenFiles {
 
 /// The data files in one `records` directory.
 pub(super) struct DataFiles {
-    env: Env,
     pub disk: Arc<dyn Disk>,
     folder: PathBuf,
     direct: bool,
@@ -67,16 +66,15 @@ impl DataFiles {
         scheduler: IoScheduler,
         inherited: FileNumber,
     ) -> DataFiles {
-        let env = scheduler.env.clone();
         let watch = Arc::new(ReadWatch {
-            pending: IoWatchdog::new(&env),
+            pending: IoWatchdog::new(&scheduler.env),
             damage: DamagedFiles::new(folder),
             scheduler: Arc::new(scheduler),
             verifications: Mutex::default(),
             senders: Arc::default(),
         });
         let open = Mutex::new(OpenFiles { inherited, ..OpenFiles::default() });
-        DataFiles { env, disk, folder: folder.to_owned(), direct, open, names: Mutex::default(), watch }
+        DataFiles { disk, folder: folder.to_owned(), direct, open, names: Mutex::default(), watch }
     }
 
     pub(super) fn watch(&self) -> &Arc<ReadWatch> {
@@ -89,7 +87,7 @@ impl DataFiles {
     }
 
     pub(super) fn env(&self) -> &Env {
-        &self.env
+        &self.watch.scheduler.env
     }
 
     /// The reads that are in progress.
@@ -195,7 +193,7 @@ impl DataFiles {
     /// their batches in other files. If `is_urgent` is set, closes all deleted files, and the connections that are
     /// waiting to send from them. Blocking.
     pub(super) fn close_deleted(&self, is_urgent: bool) {
-        let now = self.env.now();
+        let now = self.env().now();
         let is_due =
             |(file, at): &mut (Arc<CachedFile>, Instant)| is_urgent || !is_used(file) || now >= *at + VALID_MAX;
         let closed: Vec<_> = self.open.lock().deleted.extract_if(.., is_due).collect();
@@ -238,7 +236,7 @@ impl DataFiles {
         };
         let used = shared.map(|(file, _)| file).filter(is_used);
         let is_read = used.is_some();
-        self.open.lock().deleted.extend(used.map(|file| (file, self.env.now())));
+        self.open.lock().deleted.extend(used.map(|file| (file, self.env().now())));
         // The sectors of a damaged file are not reused.
         let as_spare = as_spare && !was_sent && !self.damage().contains(number);
         self.damage().forget(number);
@@ -264,7 +262,7 @@ impl DataFiles {
         self.disk.remove(path)?;
         // The file's row is deleted next, so a file that reappeared after a power failure would never be cleaned up.
         self.disk.sync_folder(folder)?;
-        if !is_read && let Err(error) = file.free(&self.env, &|| self.scheduler().has_producers()) {
+        if !is_read && let Err(error) = file.free(self.env(), &|| self.scheduler().has_producers()) {
             tracing::debug!(
                 %error, file = %path.display(),
                 "cannot shrink a deleted file in steps, so its disk space will be freed in one operation"

@@ -71,6 +71,8 @@ pub(super) struct DiskLoad {
     pub read_rate: f64,
     /// The fraction of time during which producers could have written more.
     pub backlog_share: f64,
+    /// When producers last wrote more than a trickle.
+    pub last_burst: Option<Instant>,
 }
 
 impl DiskLoad {
@@ -117,8 +119,6 @@ pub(super) struct IoBudget {
     base: [Duration; 2],
     period_start: Instant,
     last_commit: Option<Instant>,
-    /// When producers last wrote more than a trickle.
-    pub last_burst: Option<Instant>,
     load: DiskLoad,
     /// The rates of the last interval.
     used: PerClass<f64>,
@@ -141,7 +141,6 @@ impl IoBudget {
             base: [Duration::MAX; 2],
             period_start: now,
             last_commit: None,
-            last_burst: None,
             load: DiskLoad::default(),
             used: [0.0; 4],
             limit: None,
@@ -163,7 +162,7 @@ impl IoBudget {
         interval.latency += latency;
         interval.written += bytes;
         if interval.written as f64 >= HARMLESS_RATE * INTERVAL.as_secs_f64() {
-            self.last_burst = Some(now);
+            self.load.last_burst = Some(now);
         }
         self.last_commit = Some(now);
         self.reclaim_slack_bytes = self.reclaim_slack_bytes.map(|left| left.saturating_sub(bytes));

@@ -28,10 +28,6 @@ impl IoWatchdog {
         IoWatchdog { env: env.clone(), begun: Mutex::default(), is_stalled: AtomicBool::new(false) }
     }
 
-    pub(super) fn env(&self) -> &Env {
-        &self.env
-    }
-
     pub(super) fn begin(&self) -> PendingIo<'_> {
         let begun = self.env.now();
         self.begun.lock().push(begun);

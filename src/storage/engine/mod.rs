@@ -481,7 +481,7 @@ impl EngineLayout<'_> {
     pub async fn sealing_due(self) {
         let EngineState { env, store, .. } = &*self.0.0;
         let left = || {
-            let end = store.files.scheduler().last_burst()? + BURST_END;
+            let end = store.files.scheduler().load().last_burst? + BURST_END;
             (env.now() < end).then(|| end - env.now())
         };
         if left().is_none() {

@@ -252,7 +252,7 @@ impl VerifiedRange for FileRange {
     }
 
     fn transfer(&self, part: Range<usize>, transfer: &mut FileTransfer<'_>) -> Option<io::Result<usize>> {
-        let now = self.watch.pending.env().now();
+        let now = self.watch.scheduler.env.now();
         let file = self.file.upgrade()?;
         let may_be_reloaded =
             now >= self.found.0 + REVERIFY_AFTER && file.misses.load(Ordering::Relaxed) != self.found.1;

@@ -10,7 +10,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::time::Instant;
 
 use super::direct::HUGE_PAGE_BYTES;
 use super::disk::DiskFile;
@@ -82,11 +81,6 @@ impl IoScheduler {
         self.state.lock().0.has_producers(self.env.now())
     }
 
-    /// See [`IoBudget::last_burst`].
-    pub(super) fn last_burst(&self) -> Option<Instant> {
-        self.state.lock().0.last_burst
-    }
-
     pub(super) fn waited(&self) -> PerClass<Duration> {
         self.state.lock().1
     }
@@ -154,5 +148,13 @@ impl DiskFile for ScheduledFile {
 
     fn sync(&self) -> io::Result<()> {
         self.file.sync()
+    }
+}
+
+#[cfg(test)]
+impl IoScheduler {
+    /// Counts a consumer's read, which a simulated disk does not.
+    pub(super) fn note_consumer_read(&self, bytes: u64) {
+        self.state.lock().0.reserve(self.env.now(), IoClass::Consumer, bytes);
     }
 }

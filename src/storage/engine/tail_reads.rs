@@ -20,12 +20,12 @@ impl TailReads {
         self.0[log as usize % COUNTERS].fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// Returns how many of the `bytes` of `log` that are being sealed have already been read. Part of any surplus is
-    /// carried over, because consumers have reached the next file by now. A larger surplus means that several consumers
-    /// read the same data.
-    pub(super) fn take(&self, log: LogNumber, bytes: u64) -> u64 {
+    /// Returns how many of the `bytes` of `log` that are being sealed have already been read. A surplus is carried over
+    /// for the `later_windows` of this size that wait to be sealed, or at least for half of one, because consumers have
+    /// reached the next file by now. A larger surplus means that several consumers read the same data.
+    pub(super) fn take(&self, log: LogNumber, bytes: u64, later_windows: f64) -> u64 {
         let read = self.0[log as usize % COUNTERS].swap(0, Ordering::Relaxed);
-        self.add(log, read.saturating_sub(bytes).min(bytes / 2));
+        self.add(log, read.saturating_sub(bytes).min((bytes as f64 * later_windows.max(0.5)) as u64));
         read.min(bytes)
     }
 }

@@ -21,6 +21,7 @@ use crate::engine::batch_rows::{BatchFrame, BatchId, BatchRow, ID_END, key_of, l
 use crate::engine::blocks::BLOCK_BYTES_MAX;
 use crate::engine::inspection::is_intact_batch;
 use crate::engine::io_budget::IoClass;
+use crate::engine::reads::is_near;
 use crate::engine::value_format::{FileNumber, ValueLocation};
 use crate::engine::values::UnsealedFile;
 use crate::engine::write::{StorageFailure, io_failure};
@@ -101,13 +102,14 @@ impl SealingWindow {
             *logs.entry(share.log()).or_default() += share.bytes;
         }
         let window_bytes = logs.values().sum();
+        let windows = work.store.values.backlog().1 as f64 / files.iter().map(|file| file.bytes as f64).sum::<f64>();
         // Batches that are retained almost until the reclaim deadline would be rewritten anyway, and are often
         // replayed.
         let consumed_bytes = |(log, bytes): (&LogNumber, &u64)| {
             let lifetime = lifetimes.get(log)?.at_rate(work.write_rate_of(*bytes, window_bytes));
             let is_brief =
                 (0..=work.rules.reclaim_delay_max.as_millis() as i64 / 4 * 3).contains(&lifetime.retention_ms);
-            is_brief.then_some(work.store.tail_reads.take(*log, *bytes))
+            is_brief.then_some(work.store.tail_reads.take(*log, *bytes, windows - 1.0))
         };
         let placing = PlacementContext {
             rules: work.rules,
@@ -115,7 +117,7 @@ impl SealingWindow {
             file_bytes: work.file_bytes(),
             may_pack: work.store.may_pack.load(Ordering::Relaxed),
             is_saturated: work.is_saturated(),
-            is_memory_filling: work.sorts_from_memory() && work.is_busy(),
+            is_memory_filling: work.sorts_from_memory() && work.is_busy() && work.burst_ended().is_none(),
             is_consumed: is_most(logs.iter().filter_map(consumed_bytes).sum(), window_bytes),
         };
         let plan = |file: &UnsealedFile| {
@@ -285,13 +287,10 @@ pub(super) async fn seal_rows(
 /// Splits batches into contiguous runs that are no larger than a block.
 fn runs(mut batches: &[SealableBatch]) -> impl Iterator<Item = &[SealableBatch]> + Send {
     std::iter::from_fn(move || {
-        let mut last = batches.first()?.row.place();
-        let limit = last.map_or(0, |first| first.at + BLOCK_BYTES_MAX);
-        let is_next = |next: &&SealableBatch| match (std::mem::replace(&mut last, next.row.place()), last) {
-            (Some(last), Some(next)) => last.file == next.file && last.end() == next.at && next.end() <= limit,
-            _ => false,
-        };
-        let (run, rest) = batches.split_at(1 + batches[1..].iter().take_while(is_next).count());
+        let limit = batches.first()?.row.place().map_or(0, |first| first.at + BLOCK_BYTES_MAX);
+        let joins = |(last, next): (ValueLocation, ValueLocation)| is_near(&last, &next, 0) && next.end() <= limit;
+        let is_next = |pair: &&[SealableBatch]| pair[0].row.place().zip(pair[1].row.place()).is_some_and(joins);
+        let (run, rest) = batches.split_at(1 + batches.windows(2).take_while(is_next).count());
         batches = rest;
         Some(run)
     })

@@ -1,8 +1,8 @@
 //! Decides when value files are sealed, and how much data is held in memory until then.
 //!
-//! A closed file is sealed immediately if its batches are in memory, or if the disk is saturated. Otherwise files are
-//! sealed once they are old enough and there are enough of them, or when they hold deleted batches. A large burst of
-//! writes is sealed as soon as it ends, while the disk is idle and before its readers arrive.
+//! A closed file is sealed immediately if its batches are in memory, or if the disk stays saturated. Otherwise files
+//! are sealed once they are old enough and there are enough of them, or when they hold deleted batches. A large burst
+//! of writes is sealed as soon as it ends, while the disk is idle and before its readers arrive.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -26,10 +26,12 @@ const SURVEY_TIME_DIVISOR: u32 = 50;
 const HELD_TIME_MAX: Duration = Duration::from_secs(60);
 /// A window that is read back from disk is just large enough to give each log a run of this size, but is at least
 /// `READ_BACK_BYTES_MIN`.
-const READ_BACK_RUN_BYTES: u64 = 2 << 20;
+const READ_BACK_RUN_BYTES: u64 = 1 << 20;
 const READ_BACK_BYTES_MIN: u64 = 128 << 20;
 /// The maximum number of windows that are sealed in one run, while other work waits.
 const WINDOWS_MAX: usize = 8;
+/// Below this many bytes per second, as on a basic cloud volume, sealing in place takes too little CPU time to defer.
+const BURST_RATE_MIN: f64 = 140e6;
 
 #[derive(Default)]
 pub(super) struct SealingSchedule {
@@ -43,6 +45,8 @@ pub(super) struct SealingSchedule {
     erasure: Option<(FileNumber, Instant)>,
     /// True if the unsealed batches are the remainder of a burst that has filled a window.
     has_remainder: bool,
+    /// When a saturated disk first sealed a file, until it is no longer saturated and sealing has caught up.
+    saturated_since: Option<Instant>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -165,9 +169,14 @@ impl SealingSchedule {
         let is_wanted = (has_batches && is_worthwhile) || (is_old && work.store.values.has_stale_bytes());
         let is_needed = is_purged || !ledger.sealing.is_converted || self.erasure.is_some_and(|(_, at)| at <= now);
         let is_early = work.seals_early() && oldest.number < active;
+        let is_saturated = work.is_saturated();
+        self.saturated_since = self.saturated_since.filter(|_| is_saturated || oldest.number < active);
         if is_needed {
             Some(SealingTrigger::Needed)
-        } else if is_early && (work.is_saturated() || work.store.held.has_closed_file(active)) {
+        } else if !is_old && self.saturated_since.is_some_and(|since| waits_for_burst(work, since, bytes)) {
+            None
+        } else if is_early && (is_saturated || work.store.held.has_closed_file(active)) {
+            self.saturated_since = self.saturated_since.or(is_saturated.then_some(now));
             Some(SealingTrigger::Closed)
         } else {
             (is_wanted && !work.rules.is_short_of_space).then_some(SealingTrigger::Due)
@@ -276,4 +285,14 @@ impl SealingSchedule {
         }
         Ok(true)
     }
+}
+
+/// True if the `unsealed_bytes` of a burst wait for its end, and then for consumers that read from the disk. Sealing
+/// them in place and sorting them soon afterwards would index them twice. The burst's first file does not wait, because
+/// it shows which logs are slow and must be held.
+fn waits_for_burst(work: &MaintenanceContext<'_>, saturated_since: Instant, unsealed_bytes: u64) -> bool {
+    let is_short = work.env.now() < saturated_since + work.rules.seal_delay / 3;
+    let is_writing = is_short && work.is_saturated() && work.load().write_rate >= BURST_RATE_MIN;
+    let is_reading = work.burst_ended().is_some() && work.has_busy_readers();
+    (is_writing || is_reading) && unsealed_bytes < work.rules.room_bytes && !work.rules.seals_all
 }

@@ -301,7 +301,7 @@ impl MaintenanceContext<'_> {
     /// The time when the last burst of writes ended; `None` while a burst is in progress.
     pub(super) fn burst_ended(&self) -> Option<Instant> {
         let is_idle = (self.write_queue.queued_bytes() as u64) < BLOCK_BYTES_MAX;
-        let last_burst = self.store.files.scheduler().last_burst().filter(|_| is_idle)?;
+        let last_burst = self.load().last_burst.filter(|_| is_idle)?;
         Some(last_burst + BURST_END).filter(|ended| self.env.now() >= *ended)
     }
 

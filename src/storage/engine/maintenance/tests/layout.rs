@@ -3,6 +3,7 @@
 use super::*;
 use crate::engine::EngineLayout;
 use crate::engine::block_rows::visit_block_rows;
+use crate::engine::maintenance::work::BURST_END;
 
 impl Rig {
     /// The number of rows that hold the blocks of `log`.
@@ -11,6 +12,27 @@ impl Rig {
         let ids = batch_rows::id_in(log, 0)..batch_rows::id_in(log + 1, 0);
         visit_block_rows(&*self.engine.0.store.view().unwrap(), &ids, &mut |_| (rows += 1, true).1).unwrap();
         rows
+    }
+
+    /// Runs maintenance while 20 logs from `first_log` on get 30 batches a second, which are read at the tail, and the
+    /// next log gets one. The scheduler sees a disk that is always busy with `mb_per_s`.
+    async fn saturate(&self, first_log: LogNumber, seconds: i64, mb_per_s: u64, rules: &MaintenanceRules) {
+        const STEP: Duration = Duration::from_millis(100);
+        for step in 0..10 * seconds {
+            self.append(first_log..first_log + 20, 3 * step..3 * step + 3, 900).await;
+            let bytes = 3 * batch(0, 900).len() as u64;
+            (first_log..first_log + 20).for_each(|log| EngineLayout(&self.engine).record_tail_read(log, bytes));
+            if step % 10 == 0 {
+                self.append(first_log + 20..first_log + 21, step / 10..step / 10 + 1, 30).await;
+            }
+            self.env.sleep(STEP).await;
+            self.engine.0.store.files.scheduler().note_commit(mb_per_s * 100_000, STEP);
+            self.engine.keep_up(rules.clone()).await.unwrap();
+        }
+    }
+
+    fn has_backlog(&self) -> bool {
+        self.engine.figures().unsealed_bytes > 2 * FILE_BYTES
     }
 
     fn check_batches(&self, log: LogNumber, offsets: Range<i64>, bytes: usize) {
@@ -63,6 +85,77 @@ async fn a_saturated_disk_copies_only_slow_logs_and_sorts_the_rest_later() {
         rig.check_batches(3, 7..160, 900);
         rig.check_batches(30, 0..8, 30);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_short_and_fast_burst_waits_to_be_sealed() {
+    let cases = [
+        (8, 400, rules(), true),
+        (14, 400, rules(), false),
+        (8, 131, rules(), false),
+        (8, 400, MaintenanceRules { room_bytes: FILE_BYTES * 3 / 2, ..rules() }, false),
+        (8, 400, MaintenanceRules { seals_all: true, ..rules() }, false),
+    ];
+    for (index, (seconds, mb_per_s, rules, has_backlog)) in cases.into_iter().enumerate() {
+        let rig = Rig::new();
+        rig.saturate(0, seconds, mb_per_s, &rules).await;
+        assert_eq!(rig.has_backlog(), has_backlog, "case {index}: {:?}", rig.engine.figures());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_short_burst_is_sorted_when_it_ends_without_being_sealed_in_place() {
+    let rig = Rig::new();
+    let layout = EngineLayout(&rig.engine);
+    rig.saturate(0, 8, 400, &rules()).await;
+    let unsorted_bytes = layout.figures().unsorted_bytes;
+    assert!(unsorted_bytes <= FILE_BYTES);
+    // The producers' average rate is still high, and the batches are not held.
+    rig.env.sleep(BURST_END).await;
+    rig.engine.keep_up(rules()).await.unwrap();
+    assert!(!rig.has_backlog() && layout.figures().unsorted_bytes == unsorted_bytes, "{:?}", layout.figures());
+    rig.wait(3).await;
+    assert_eq!(layout.figures().unsorted_bytes, 0);
+    rig.check_batches(3, 0..240, 900);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_burst_that_does_not_end_still_has_its_slow_logs_copied() {
+    let rig = Rig::new();
+    rig.saturate(0, 14, 400, &rules()).await;
+    let blocks = rig.blocks(20);
+    assert!(blocks.last().is_some_and(|block| block.last as i64 >= 10), "{blocks:?}");
+    assert!(blocks.iter().all(|block| block.place.file & SEALED != 0 || block.last as i64 == 0), "{blocks:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_burst_waits_for_consumers_that_read_from_the_disk_until_the_seal_delay() {
+    let rig = Rig::new();
+    rig.hold_nothing();
+    rig.saturate(0, 8, 400, &rules()).await;
+    for second in 8..45 {
+        rig.engine.0.store.files.scheduler().note_consumer_read(FILE_BYTES);
+        rig.env.sleep(BURST_END).await;
+        rig.engine.keep_up(rules()).await.unwrap();
+        assert!(second > 28 || rig.has_backlog(), "after {second} s");
+        rig.env.sleep(Duration::from_secs(1) - BURST_END).await;
+    }
+    assert!(!rig.has_backlog());
+    rig.check_batches(3, 0..240, 900);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_consumed_burst_is_not_copied_in_any_of_its_windows() {
+    let rig = Rig::new();
+    rig.saturate(200, 9, 400, &rules()).await;
+    assert!(rig.has_backlog());
+    rig.env.sleep(BURST_END).await;
+    let before = rig.engine.figures().arranged_bytes;
+    while rig.engine.figures().unsealed_bytes > FILE_BYTES {
+        assert!(rig.engine.keep_up(MaintenanceRules { sort_bytes: FILE_BYTES, ..rules() }).await.unwrap());
+    }
+    let figures = rig.engine.figures();
+    assert!(figures.arranged_bytes - before < 10_000, "only the slow log is copied: {figures:?}");
 }
 
 #[tokio::test(start_paused = true)]
