@@ -159,7 +159,7 @@ def test_pauses(work: Path, report: Report) -> None:
     for name, target in programs.items():
         seconds: dict[str, list[float]] = {}
         cluster = Cluster(work / name, 3, DEFAULTS, target)
-        with under_load(cluster, pipelined=name == "new") as ledger:
+        with under_load(cluster, pipelined="old" not in programs) as ledger:
             for turn in range(KILLS // 3):
                 for kind in ("one", "controller", "all"):
                     nodes = {"one": [another(cluster, turn)], "controller": [controller(cluster)], "all": cluster.nodes}
