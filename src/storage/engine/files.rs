@@ -19,7 +19,8 @@ use super::damaged_files::DamagedFiles;
 use super::disk::{Disk, DiskFile, OpenMode, ignore_not_found};
 use super::io_budget::IoClass;
 use super::io_watch::IoWatchdog;
-use super::scheduler::{IoScheduler, ScheduledFile};
+use super::scheduled_file::ScheduledFile;
+use super::scheduler::IoScheduler;
 use super::value_format::{
     self, COMPLETE, FileNumber, SEALED, SPARE, TEMP_SUFFIX, VALUES, directory_of, path_in, path_of,
 };
@@ -209,7 +210,7 @@ impl DataFiles {
     pub(super) fn draft(&self, number: FileNumber, class: IoClass) -> io::Result<Arc<dyn DiskFile>> {
         let file = self.disk.open(&self.path_as(number, TEMP_SUFFIX), OpenMode::Write(false))?;
         file.set_length(0)?;
-        Ok(Arc::new(ScheduledFile { file, scheduler: self.watch.scheduler.clone(), class }))
+        Ok(Arc::new(ScheduledFile { file, scheduler: self.watch.scheduler.clone(), class, syncing: Mutex::default() }))
     }
 
     /// Durably renames a complete draft to its final name.

@@ -57,6 +57,7 @@ mod rocks_files;
 mod row_changes;
 mod rows;
 mod salvaging;
+mod scheduled_file;
 mod scheduler;
 mod scrubbing;
 mod sealed_file;

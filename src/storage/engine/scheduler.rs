@@ -5,14 +5,11 @@
 use std::cell::Cell;
 use std::io;
 use std::ops::Range;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::direct::HUGE_PAGE_BYTES;
-use super::disk::DiskFile;
 use super::io_budget::{DiskLoad, IoBudget, IoClass, PerClass, SLICE_BYTES};
 use ottla_base::env::Env;
 
@@ -22,18 +19,11 @@ thread_local! {
 
 pub(super) struct IoScheduler {
     pub env: Env,
-    may_block: bool,
+    pub may_block: bool,
     /// The disk is nearly full, so work that frees space does not wait.
     pub is_short_of_space: AtomicBool,
     /// The I/O budget, and the total time that each class has waited.
     state: Mutex<(IoBudget, PerClass<Duration>)>,
-}
-
-/// A file whose writes go through the scheduler. Each write has at most [`SLICE_BYTES`].
-pub(super) struct ScheduledFile {
-    pub file: Arc<dyn DiskFile>,
-    pub scheduler: Arc<IoScheduler>,
-    pub class: IoClass,
 }
 
 /// Restores a thread's previous I/O class, even after a panic.
@@ -122,32 +112,9 @@ impl IoScheduler {
         bytes
     }
 
-    fn is_limited(&self, class: IoClass) -> bool {
+    pub(super) fn is_limited(&self, class: IoClass) -> bool {
         let is_urgent = class == IoClass::Reclaim && self.is_short_of_space.load(Ordering::Relaxed);
         class != IoClass::Immediate && !is_urgent && self.may_block
-    }
-}
-
-impl DiskFile for ScheduledFile {
-    fn read(&self, buffer: &mut [u8], at: u64) -> io::Result<usize> {
-        self.file.read(buffer, at)
-    }
-
-    fn write(&self, bytes: &[u8], at: u64) -> io::Result<()> {
-        self.scheduler.wait_for_turn(self.class, bytes.len());
-        self.file.write(bytes, at)?;
-        // Without a sync, the kernel would write the whole file in one burst.
-        let is_sliced = self.scheduler.is_limited(self.class) && self.scheduler.has_producers();
-        let is_due = is_sliced || (at + bytes.len() as u64).is_multiple_of(HUGE_PAGE_BYTES as u64);
-        if is_due && self.scheduler.may_block { self.file.sync() } else { Ok(()) }
-    }
-
-    fn length(&self) -> io::Result<u64> {
-        self.file.length()
-    }
-
-    fn sync(&self) -> io::Result<()> {
-        self.file.sync()
     }
 }
 

@@ -289,10 +289,12 @@ impl SealingSchedule {
 
 /// True if the `unsealed_bytes` of a burst wait for its end, and then for consumers that read from the disk. Sealing
 /// them in place and sorting them soon afterwards would index them twice. The burst's first file does not wait, because
-/// it shows which logs are slow and must be held.
+/// it shows which logs are slow, and the others wait only while the batches of those logs fit into memory.
 fn waits_for_burst(work: &MaintenanceContext<'_>, saturated_since: Instant, unsealed_bytes: u64) -> bool {
     let is_short = work.env.now() < saturated_since + work.rules.seal_delay / 3;
-    let is_writing = is_short && work.is_saturated() && work.load().write_rate >= BURST_RATE_MIN;
+    let write_rate = work.load().write_rate;
+    let can_hold = work.store.held.bytes() <= work.store.capacity.lock().hold_limits(write_rate).bytes_max / 4 * 3;
+    let is_writing = is_short && can_hold && work.is_saturated() && write_rate >= BURST_RATE_MIN;
     let is_reading = work.burst_ended().is_some() && work.has_busy_readers();
     (is_writing || is_reading) && unsealed_bytes < work.rules.room_bytes && !work.rules.seals_all
 }

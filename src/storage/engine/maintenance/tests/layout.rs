@@ -129,6 +129,17 @@ async fn a_burst_that_does_not_end_still_has_its_slow_logs_copied() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_burst_does_not_wait_while_its_batches_fill_the_memory() {
+    let rig = Rig::new();
+    rig.saturate(0, 1, 400, &rules()).await;
+    rig.engine.0.store.held.set_skipped(Default::default());
+    let files = rig.engine.figures().files;
+    rig.saturate(40, 8, 400, &rules()).await;
+    assert!(files > 0 && rig.engine.figures().files > files, "{files}, then {:?}", rig.engine.figures());
+    assert!(rig.has_backlog(), "the burst waits again once sealing has freed the memory");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_burst_waits_for_consumers_that_read_from_the_disk_until_the_seal_delay() {
     let rig = Rig::new();
     rig.hold_nothing();
