@@ -4,8 +4,8 @@
 //! next commit, with the other clients' writes, is being synced. Two half-size commits then alternate, each with its
 //! own fsync and wake-ups. To merge them, the write queue waits until as many writes are queued as were recently in
 //! flight, up to a small cap. It waits only as long as the latency saved for the expected writes exceeds the latency
-//! added to the queued ones. If no write arrives in that time, as with clients that send at a fixed rate, it backs off
-//! exponentially.
+//! added to the queued ones. Clients that send at a fixed rate supply only some of the expected writes in that time,
+//! and the delay then backs off exponentially.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ pub(super) struct CommitDelay {
     commit: Duration,
     /// The number of upcoming commits that skip the delay.
     skipped: u32,
-    /// The current back-off, in commits. It doubles with each delay that gains nothing.
+    /// The current back-off, in commits. It doubles with each delay that gains nothing, and halves with the others.
     penalty: u32,
 }
 
@@ -47,10 +47,10 @@ impl CommitDelay {
         Some((enough, (self.commit * (enough - queued) as u32 / enough as u32).min(PAUSE_MAX)))
     }
 
-    /// Records a delay that began with `before` queued writes and ended with `after`.
-    pub(super) fn waited(&mut self, before: usize, after: usize) {
-        if after > before {
-            self.penalty = 0;
+    /// Records that `arrived` of the `expected` writes arrived during a delay, which is a gain from three quarters on.
+    pub(super) fn waited(&mut self, expected: usize, arrived: usize) {
+        if 4 * arrived >= 3 * expected {
+            self.penalty /= 2;
         } else {
             self.penalty = (self.penalty * 2).clamp(1, SKIPPED_MAX);
             self.skipped = self.penalty;
@@ -114,12 +114,43 @@ mod tests {
             delay.committed(2, 0, COMMIT);
             if delay.choose(1, 100).is_some() {
                 waits += 1;
-                delay.waited(1, 1);
+                delay.waited(1, 0);
             }
         }
         assert!((10..30).contains(&waits), "{waits}");
         while delay.choose(1, 100).is_none() {}
-        delay.waited(1, 2);
+        delay.waited(1, 1);
         assert!(delay.choose(1, 100).is_some(), "they come");
+    }
+
+    /// The share of the time that the write queue waits, if a write arrives every `interval` and a commit takes
+    /// [`COMMIT`].
+    fn delayed_share(interval: Duration) -> f64 {
+        let arrived_by = |time: Duration| (time.as_nanos() / interval.as_nanos()) as u32;
+        let mut delay = CommitDelay::default();
+        let mut now = Duration::ZERO;
+        let mut delayed = Duration::ZERO;
+        let mut taken = 0;
+        for _ in 0..10_000 {
+            now = now.max(interval * (taken + 1));
+            let queued = (arrived_by(now) - taken) as usize;
+            if let Some((wanted, pause)) = delay.choose(queued, 100) {
+                let end = (now + pause).min(interval * (taken + wanted as u32));
+                delay.waited(wanted - queued, (arrived_by(end) - arrived_by(now)) as usize);
+                delayed += end - now;
+                now = end;
+            }
+            let written = arrived_by(now) - taken;
+            taken += written;
+            now += COMMIT;
+            delay.committed(written as usize, (arrived_by(now) - taken) as usize, COMMIT);
+        }
+        delayed.div_duration_f64(now)
+    }
+
+    #[test]
+    fn writes_at_a_fixed_rate_are_rarely_delayed() {
+        let shares: Vec<_> = (1..=100).map(|percent| delayed_share(COMMIT * percent / 100)).collect();
+        assert!(shares.iter().sum::<f64>() / 100.0 < 0.08, "{shares:.2?}");
     }
 }

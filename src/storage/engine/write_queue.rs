@@ -111,7 +111,7 @@ impl WriteQueue {
         {
             queue.wanted = Some(wanted);
             self.filled.wait_while_for(&mut queue, |queue| queue.writes.len() < wanted && !queue.closed, pause);
-            delay.waited(queued, queue.writes.len());
+            delay.waited(wanted - queued, queue.writes.len() - queued);
         }
         Some(self.take_commit(&mut queue, COMMIT_BYTES_MAX))
     }
