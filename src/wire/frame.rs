@@ -123,6 +123,10 @@ impl FrameBuffer {
 
     /// A buffer into which up to `growth` more bytes can be read.
     pub fn room(&mut self, growth: usize) -> Limit<&mut BytesMut> {
+        if self.bytes.is_empty() {
+            // Asking for more than is left returns to the start of the allocation, which may still be in the CPU cache.
+            let _ = self.bytes.try_reclaim(self.bytes.capacity() + 1);
+        }
         // Half a window of spare capacity is enough; reserving all of it would move the bytes on every read. A frame
         // that will not fit is moved now, while little of it has arrived.
         let spare = self.bytes.capacity() - self.bytes.len();
@@ -204,6 +208,17 @@ mod tests {
             }
             assert!(buffer.bytes.capacity() <= 2 * SMALL_FRAME_BYTES, "a quiet connection holds a small window");
         }
+    }
+
+    #[test]
+    fn a_frame_is_read_into_the_memory_of_the_previous_one_unless_that_is_in_use() {
+        let mut buffer = FrameBuffer::new();
+        let mut next = |byte| feed(&mut buffer, &framed(&[byte; 5000]), usize::MAX).unwrap().0.remove(0);
+        let address = next(1).as_ptr();
+        let kept = next(2);
+        assert_eq!(kept.as_ptr(), address);
+        assert_ne!(next(3).as_ptr(), address);
+        assert_eq!(kept, [2; 5000][..]);
     }
 
     #[test]

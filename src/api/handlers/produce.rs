@@ -90,8 +90,8 @@ pub async fn handle(ctx: &Context, request: ProduceRequest) -> Reply<ProduceResp
             }
             partitions.push((index, outcome));
         }
-        // The name is a slice of the frame, and would keep all of it in memory.
-        let name = if is_large { TopicName(text(topic_data.name.as_str())) } else { topic_data.name };
+        // The name is a slice of the frame, and would keep the connection's read buffer from being reused.
+        let name = TopicName(text(topic_data.name.as_str()));
         let response = TopicProduceResponse::default().with_name(name).with_topic_id(topic_data.topic_id);
         topics.push(TopicAppends { response, id: topic.ok().map(|topic| topic.id), partitions });
     }
