@@ -177,10 +177,7 @@ pub(super) fn last_block(view: &dyn RowView, ids: &Range<BatchId>) -> Result<Opt
     let mut found = None;
     visit_block_rows(view, &(ids.end - 1..ids.end), &mut |row| found.replace(row).is_some())?;
     if found.is_none() {
-        view.visit_last(Family::Blocks, keys_ending_in(ids), &mut |key, row| {
-            found = BlockRow::decode(key, row);
-            false
-        })?;
+        found = view.last(Family::Blocks, keys_ending_in(ids))?.and_then(|(key, row)| BlockRow::decode(&key, &row));
     }
     let last = found.and_then(|row| row.0.into_iter().rfind(|block| block.ids.start < ids.end));
     Ok(last.filter(|block| block.ids.end > ids.start))

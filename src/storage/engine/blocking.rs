@@ -1,8 +1,15 @@
-//! Runs storage maintenance on a dedicated thread. It is written as a future so that the simulation can run it too.
+//! Runs blocking work on a dedicated thread. Storage maintenance is a future so that the simulation can run it too.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::Thread;
+
+use futures_util::FutureExt;
+
+use ottla_base::env::Env;
+
+/// Work that is done by the first thread that needs its result, so waiting for it never needs a free thread.
+pub(super) type LazyJob<T> = Arc<LazyLock<T, Box<dyn FnOnce() -> T + Send>>>;
 
 struct Unpark(Thread);
 
@@ -22,5 +29,13 @@ pub(super) fn block_on<F: Future>(future: F) -> F::Output {
             return output;
         }
         std::thread::park();
+    }
+}
+
+/// Starts `job` without waiting for the threads that directories share, so the caller must limit its jobs.
+pub(super) fn start_job<T: Send + Sync + 'static>(env: &Env, job: LazyJob<T>) {
+    if !env.has_ended() {
+        // A single poll starts the work.
+        env.priority_blocking(move || _ = LazyLock::force(&job)).now_or_never();
     }
 }

@@ -69,7 +69,7 @@ impl Engine {
     /// Closes the engine, and waits for its threads to end, so that dropping it closes the index. Blocking.
     pub(crate) fn close_and_release(&self) {
         self.close(true);
-        while self.0.has_threads && Arc::strong_count(&self.0.store) > 1 {
+        while self.0.store.has_threads() && Arc::strong_count(&self.0.store) > 1 {
             self.0.env.sleep_blocking(Duration::from_millis(1));
         }
     }
@@ -172,7 +172,7 @@ impl Engine {
         let write_queue = self.0.write_queue.clone();
         let store = self.0.store.clone();
         let progress = (0, store.client_activity()).into();
-        let bytes_per_second = self.0.has_threads.then_some(bytes_per_second);
+        let bytes_per_second = self.0.store.has_threads().then_some(bytes_per_second);
         let pace = Arc::new(ScrubThrottle { write_queue, store, bytes_per_second, progress });
         let is_complete = scrubber.step(&pace)?;
         Ok((pace.progress.lock().0, is_complete))

@@ -11,10 +11,10 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::FutureExt;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::blocking::{LazyJob, start_job};
 use super::direct::{BufferPool, HUGE_PAGE_BYTES, block_start};
 use super::files::DataFiles;
 use super::io_budget::IoClass;
@@ -32,8 +32,7 @@ const RUNS_MAX: usize = 8;
 /// How long blocks that were read ahead keep their buffer.
 const READ_AHEAD_TTL: Duration = Duration::from_secs(5);
 
-/// A read that is done by the first thread that needs its result.
-type LazyRead = Arc<LazyLock<Option<Vec<Bytes>>, Box<dyn FnOnce() -> Option<Vec<Bytes>> + Send>>>;
+type LazyRead = LazyJob<Option<Vec<Bytes>>>;
 
 /// The direct read state of one data directory.
 pub(super) struct DirectReads {
@@ -63,13 +62,9 @@ impl DirectReads {
         let repeated: usize =
             wanted.iter().map(|it| usize::from(self.read_once.lock().remove(&(it.file, it.at)))).sum();
         let read = started.or_else(|| (2 * repeated <= wanted.len()).then(|| self.prepare(files, wanted))?)?;
-        if !files.env().has_ended()
-            && let Some(read) = self.prepare(files, next)
-        {
+        if let Some(read) = self.prepare(files, next) {
             self.ahead.lock().push((next.to_vec(), read.clone(), files.env().now()));
-            // A single poll starts the read. It does not use the threads that directories share; the number of buffers
-            // limits its concurrency.
-            files.env().priority_blocking(move || read.is_some()).now_or_never();
+            start_job(files.env(), read);
         }
         let bytes = read.as_deref()?[..wanted.len()].to_vec();
         let mut read_once = self.read_once.lock();

@@ -73,6 +73,11 @@ pub(super) trait DiskFile: Send + Sync {
     fn read_exact(&self, buffer: &mut [u8], at: u64) -> io::Result<()> {
         if self.read(buffer, at)? < buffer.len() { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(()) }
     }
+
+    fn read_vec(&self, at: u64, length: usize) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![0; length];
+        self.read_exact(&mut bytes, at).map(|()| bytes)
+    }
 }
 
 /// The kernel's file system.

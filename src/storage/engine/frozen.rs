@@ -8,23 +8,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
-
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use rocksdb::{DB, ReadOptions};
+use rocksdb::DB;
 
 use super::batch_rows::{BatchId, BatchRow, id_of, key_of};
 use super::disk::{Disk, DiskFile, KernelDisk, OpenMode};
 use super::groups::{StoredFile, ValueGroup};
 use super::plan::{BatchSource, PlanLimits, plan};
-use super::rocks::{FAMILIES, check_live_files, everything, failed, family_of, open_read_only, quiet_options};
+use super::rocks::{
+    FAMILIES, check_live_files, everything, failed, family_of, open_read_only, quiet_options, visit_all, within,
+};
 use super::row_changes::{self, RowChange};
-use super::rows::{RowView, RowVisitor};
+use super::rows::{KeyAndValue, RowView, RowVisitor};
 use super::sealed_file::verify_sealed_file;
-use super::small_store::KeyAndValue;
+use super::small_store::collect_rows;
 use super::value_format::{self, FileNumber, Position, SEALED, VALUES, VALUES_DIR, ValueLocation, path_of};
 use super::windowed_file::WindowedFile;
 use super::write::StorageFailure;
@@ -162,7 +163,8 @@ impl ReadOnlyEngine {
             // The audit has already reported any missing file.
             let path = path_of(&self.folder, number);
             let Ok(file) = WindowedFile::on_device(&path) else { continue };
-            match verify_sealed_file(&*file, number, &|bytes| _ = read_bytes.fetch_add(bytes, Ordering::Relaxed)) {
+            let note_read = |bytes| _ = read_bytes.fetch_add(bytes, Ordering::Relaxed);
+            match verify_sealed_file(&*file, number, &note_read, &|_, _| true) {
                 Ok(wrong) => {
                     findings.extend(wrong.into_iter().map(|(at, what)| Finding::damage(&path, Some(at), what)))
                 }
@@ -231,12 +233,8 @@ impl ReadOnlyEngine {
     /// Reads every block of every table, including blocks whose rows are deleted or superseded.
     pub fn check_tables(&self, findings: &mut Vec<Finding>) -> Result<(), StorageFailure> {
         for family in FAMILIES {
-            let mut rows = self.rows.raw_iterator_cf_opt(family_of(&self.rows, family)?, everything());
-            rows.seek_to_first();
-            while rows.valid() {
-                rows.next();
-            }
-            if let Err(failure) = rows.status() {
+            let rows = self.rows.raw_iterator_cf_opt(family_of(&self.rows, family)?, everything());
+            if let Err(failure) = visit_all(rows, &mut |_, _| true) {
                 findings.push(Finding::damage(&self.folder.join("rows"), None, failure.to_string()));
             }
         }
@@ -301,8 +299,7 @@ impl ReadOnlyEngine {
                 if at.saturating_add(u64::from(length)) > file.length().map_err(|e| e.to_string())? {
                     return Err(format!("the batch extends past the end of {}", path()));
                 }
-                let mut bytes = vec![0; length as usize];
-                file.read_exact(&mut bytes, at).map(|()| Bytes::from(bytes)).map_err(|e| e.to_string())
+                file.read_vec(at, length as usize).map(Bytes::from).map_err(|e| e.to_string())
             }
         }
     }
@@ -333,9 +330,7 @@ impl RowView for ReadOnlyEngine {
         if from >= to {
             return Ok(());
         }
-        let mut options = ReadOptions::default();
-        options.set_iterate_lower_bound(from);
-        options.set_iterate_upper_bound(to);
+        let mut options = within(range);
         options.fill_cache(false);
         let mut rows = self.rows.raw_iterator_cf_opt(family_of(&self.rows, family)?, options);
         rows.seek_to_first();
@@ -411,12 +406,7 @@ impl DamagedRows {
 
 impl RowView for DamagedRows {
     fn visit(&self, family: Family, range: (Key, Key), visit: &mut RowVisitor<'_>) -> Result<(), StorageFailure> {
-        let mut rows = self.0.raw_iterator_cf(family_of(&self.0, family)?);
-        rows.seek(range.0);
-        while rows.item().is_some_and(|(key, row)| key < range.1.as_slice() && visit(key, row)) {
-            rows.next();
-        }
-        rows.status().map_err(failed("scan"))
+        visit_all(self.0.raw_iterator_cf_opt(family_of(&self.0, family)?, within(range)), visit).map_err(failed("scan"))
     }
 
     fn value(&self, family: Family, key: &Key) -> Result<Option<Vec<u8>>, StorageFailure> {
@@ -439,15 +429,7 @@ impl ReadOnlyMetaStore {
 
     /// Every row, in order.
     pub fn rows(&self) -> Result<Vec<KeyAndValue>, StorageFailure> {
-        let mut found = Vec::new();
-        let mut rows = self.rows.raw_iterator_opt(everything());
-        rows.seek_to_first();
-        while let Some((key, value)) = rows.item() {
-            found.push((key.to_vec(), value.to_vec()));
-            rows.next();
-        }
-        rows.status().map_err(failed("read"))?;
-        Ok(found)
+        collect_rows(&self.rows, everything()).map_err(failed("read"))
     }
 
     /// Checks the parts of the files that RocksDB does not verify.

@@ -7,8 +7,6 @@ use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use parking_lot::{Condvar, Mutex};
-
 use super::write::StorageFailure;
 
 /// The pause between retries of a write on a full disk.
@@ -59,51 +57,27 @@ pub(super) fn ignore_disk_full(outcome: io::Result<()>) -> io::Result<()> {
 
 /// Tracks whether a writer is blocked on a full disk.
 #[derive(Default)]
-pub(super) struct DiskFullState {
-    full: AtomicBool,
-    ended: Mutex<bool>,
-    end_signal: Condvar,
-}
+pub(super) struct DiskFullState(AtomicBool);
 
 impl DiskFullState {
     /// True while a write is blocked.
     pub(super) fn is_full(&self) -> bool {
-        self.full.load(Ordering::Acquire)
+        self.0.load(Ordering::Acquire)
     }
 
     /// Marks the disk as full, and logs that once.
     pub(super) fn begin(&self, why: &str) {
-        if !self.full.swap(true, Ordering::AcqRel) {
+        if !self.0.swap(true, Ordering::AcqRel) {
             tracing::error!(reason = why, "disk is full, writes are blocked until space is freed");
         }
-    }
-
-    /// Pauses before a retry. Returns false if the writer should give up. Blocking.
-    pub(super) fn wait(&self, why: &str) -> bool {
-        self.begin(why);
-        let mut ended = self.ended.lock();
-        if !*ended {
-            self.end_signal.wait_for(&mut ended, FULL_DISK_BACKOFF);
-        }
-        !*ended
     }
 
     /// Records that a write succeeded.
     pub(super) fn passed(&self) {
         // The load avoids an atomic write on every commit.
-        if self.is_full() && self.full.swap(false, Ordering::AcqRel) {
+        if self.is_full() && self.0.swap(false, Ordering::AcqRel) {
             tracing::info!("disk has free space again, writes resumed");
         }
-    }
-
-    /// From now on, writes to a full disk fail instead of waiting.
-    pub(super) fn end(&self) {
-        *self.ended.lock() = true;
-        self.end_signal.notify_all();
-    }
-
-    pub(super) fn has_ended(&self) -> bool {
-        *self.ended.lock()
     }
 }
 

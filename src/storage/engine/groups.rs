@@ -31,6 +31,8 @@ use crate::findings::Finding;
 const SECTOR: usize = 512;
 /// How far past an invalid group the stale bytes of a reused file are searched for a valid group.
 const SEARCHED_BYTES_MAX: u64 = 32 << 20;
+/// The size of the reads with which a file is searched.
+const WINDOW_BYTES: usize = 1 << 20;
 /// In a reused file, any single changed byte in a group up to this size is treated as damage. In a larger group only a
 /// flipped bit is, because a torn write would too often look like a changed byte.
 const SMALL_GROUP_BYTES: u64 = 64 << 10;
@@ -132,10 +134,9 @@ impl StoredFile {
         matches!(self.header, Some((FileKind::Reused, _)))
     }
 
-    pub(super) fn read(&self, at: u64, length: usize) -> io::Result<Vec<u8>> {
-        let mut bytes = vec![0; length];
-        self.file.read_exact(&mut bytes, at)?;
-        Ok(bytes)
+    /// Reads `length` bytes, or up to the end of the file.
+    fn read(&self, at: u64, length: usize) -> io::Result<Vec<u8>> {
+        self.file.read_vec(at, length.min((self.length - at) as usize))
     }
 
     /// Visits every valid group from `begin` on, and reports the invalid bytes between them.
@@ -188,7 +189,7 @@ impl StoredFile {
         if self.is_reused() && self.has_small_change(at, salt)? {
             return Ok(Some(Some(Finding::damage(&self.path, Some(at), LAST_GROUP_DAMAGED))));
         }
-        let group = ValueGroup::from_header(&self.read(at, (self.length - at).min(HEADER_BYTES as u64) as usize)?, at);
+        let group = ValueGroup::from_header(&self.read(at, HEADER_BYTES)?, at);
         let has_old_bytes = self.is_reused() && group.map_or(at, |group| group.end()) + BLOCK as u64 <= self.length;
         Ok(has_old_bytes.then(|| group.map(|_| note)))
     }
@@ -197,7 +198,7 @@ impl StoredFile {
     /// last block. Stale bytes cannot be distinguished from missing sectors, so any other damage to the group looks
     /// like a torn write.
     fn has_small_change(&self, at: u64, salt: u32) -> io::Result<bool> {
-        let stored = self.read(at, (self.length - at).min(HEADER_BYTES as u64) as usize)?;
+        let stored = self.read(at, HEADER_BYTES)?;
         for flipped in std::iter::once(None).chain((0..8 * stored.len()).map(Some)) {
             let mut header = stored.clone();
             flipped.inspect(|bit| header[bit / 8] ^= 1 << (bit % 8));
@@ -247,7 +248,7 @@ impl StoredFile {
 
     /// The group at `at` and its rows, if its checksum is valid.
     pub(super) fn valid_group(&self, at: u64, salt: u32) -> io::Result<Option<(ValueGroup, Vec<u8>)>> {
-        let header = self.read(at, (self.length - at).min(HEADER_BYTES as u64) as usize)?;
+        let header = self.read(at, HEADER_BYTES)?;
         let Some(group) = ValueGroup::from_header(&header, at).filter(|group| group.end() <= self.length) else {
             return Ok(None);
         };
@@ -261,12 +262,11 @@ impl StoredFile {
 
     /// The position of the first valid group at or after `from` that is `wanted`.
     fn next_group(&self, from: u64, salt: u32, wanted: &dyn Fn(&ValueGroup) -> bool) -> io::Result<Option<u64>> {
-        const WINDOW: u64 = 1 << 20;
         let magic = GROUP_MAGIC.to_be_bytes();
         let mut at = from;
         let end = if self.is_reused() { self.length.min(from + SEARCHED_BYTES_MAX) } else { self.length };
         while at + (magic.len() as u64) < end {
-            let bytes = self.read(at, (self.length - at).min(WINDOW) as usize)?;
+            let bytes = self.read(at, WINDOW_BYTES)?;
             for (offset, _) in bytes.windows(magic.len()).enumerate().filter(|(_, window)| *window == magic) {
                 let candidate = at + offset as u64;
                 if self.valid_group(candidate, salt)?.is_some_and(|(group, _)| wanted(&group)) {
@@ -280,9 +280,8 @@ impl StoredFile {
 
     /// True if the file has only zeros from `at` to its end.
     pub(super) fn is_zero_from(&self, mut at: u64) -> io::Result<bool> {
-        const WINDOW: u64 = 1 << 20;
         while at < self.length {
-            let bytes = self.read(at, (self.length - at).min(WINDOW) as usize)?;
+            let bytes = self.read(at, WINDOW_BYTES)?;
             if bytes.iter().any(|&byte| byte != 0) {
                 return Ok(false);
             }
@@ -297,7 +296,7 @@ impl StoredFile {
         if let Some(next) = next {
             return damage(format!("{} bytes are damaged (invalid format or checksum mismatch)", next - at));
         }
-        let header = self.read(at, left.min(HEADER_BYTES as u64) as usize)?;
+        let header = self.read(at, HEADER_BYTES)?;
         let begins = header.iter().zip(GROUP_MAGIC.to_be_bytes()).all(|(byte, magic)| *byte == magic);
         let group = ValueGroup::from_header(&header, at);
         if !is_last {
@@ -320,7 +319,7 @@ impl StoredFile {
 
     /// True if the file ends with preallocated zeros, and a sector of its invalid last group, at `at`, is still zero.
     fn has_unwritten_sector(&self, at: u64, group: Option<ValueGroup>, salt: u32) -> io::Result<bool> {
-        let bytes = self.read(at, (self.length - at) as usize)?;
+        let bytes = self.read(at, usize::MAX)?;
         let used = used_bytes(&bytes).max(group.map_or(0, |group| (group.end() - at) as usize));
         let is_changed_zero = bytes.iter().filter(|&&byte| byte != 0).count() == 1;
         if is_changed_zero || used + BLOCK > bytes.len() {
@@ -342,7 +341,7 @@ impl StoredFile {
 
     /// True if changing one byte of the header at `at` yields a valid last group of the file.
     fn was_complete(&self, at: u64, salt: u32) -> io::Result<bool> {
-        let bytes = self.read(at, (self.length - at) as usize)?;
+        let bytes = self.read(at, usize::MAX)?;
         let Some((header, body)) = bytes.split_at_checked(HEADER_BYTES) else { return Ok(false) };
         let used = HEADER_BYTES + used_bytes(body);
         let mut corrected = header.to_vec();

@@ -112,6 +112,11 @@ impl HeldValues {
         self.state.lock().skipped = logs;
     }
 
+    /// True if more than three quarters of the limit are in use.
+    pub(super) fn is_nearly_full(&self) -> bool {
+        self.bytes() > self.state.lock().limits.bytes_max / 4 * 3
+    }
+
     /// The memory that is in use.
     pub(super) fn bytes(&self) -> u64 {
         self.total_bytes.load(Ordering::Relaxed)

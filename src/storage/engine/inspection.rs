@@ -67,12 +67,13 @@ impl Inspector<'_> {
         Ok(())
     }
 
+    /// True if a batch of `source` is damaged, or if its row has changed, so that its remainder must be checked again.
+    pub(super) fn is_suspect(&mut self, source: &BatchSource) -> Result<bool, StorageFailure> {
+        Ok(self.confirmed(source)?.is_none_or(|batches| !is_intact(&batches)))
+    }
+
     /// Reads the batches of `source`; `None` if its row has changed. Reports the file if it is damaged.
-    pub(super) fn confirmed(
-        &mut self,
-        source: &BatchSource,
-    ) -> Result<Option<Vec<(BatchId, StoredBatch)>>, StorageFailure> {
-        let is_intact = |batches: &[(_, StoredBatch)]| batches.iter().all(|it| matches!(it.1, StoredBatch::Sound(_)));
+    fn confirmed(&mut self, source: &BatchSource) -> Result<Option<Vec<(BatchId, StoredBatch)>>, StorageFailure> {
         let mut batches = self.read(source)?;
         if !is_intact(&batches) {
             self.open = None;
@@ -130,8 +131,18 @@ impl Inspector<'_> {
     }
 }
 
+fn is_intact(batches: &[(BatchId, StoredBatch)]) -> bool {
+    batches.iter().all(|(_, batch)| matches!(batch, StoredBatch::Sound(_)))
+}
+
+/// True if all batch headers in the `bytes` of a block are intact, and so are its live batches.
+pub(super) fn is_intact_block(block: &SealedBlock, bytes: &[u8]) -> bool {
+    let is_fine = |(id, range)| !block.ids.contains(&id) || is_intact_batch(id, None, &bytes[range]);
+    checked_batches(block, bytes).is_some_and(|batches| batches.into_iter().all(is_fine))
+}
+
 /// The batches in the bytes of a block; `None` if a batch header is damaged.
-pub(super) fn checked_batches(block: &SealedBlock, bytes: &[u8]) -> Option<Vec<(BatchId, Range<usize>)>> {
+fn checked_batches(block: &SealedBlock, bytes: &[u8]) -> Option<Vec<(BatchId, Range<usize>)>> {
     let is_unframed = block.max_timestamp == BatchFrame::UNKNOWN.max_timestamp;
     if is_unframed { block.batches(bytes) } else { block.framed_batches(bytes) }
 }

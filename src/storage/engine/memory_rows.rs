@@ -9,7 +9,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::full::Failure;
 use super::row_changes::RowChange;
-use super::rows::{ChangeList, RowStore, RowView, RowVisitor};
+use super::rows::{ChangeList, KeyAndValue, RowStore, RowView, RowVisitor};
 use super::write::StorageFailure;
 use crate::keys::{Family, Key};
 
@@ -117,9 +117,8 @@ impl RowView for MutexGuard<'_, ModelRows> {
         Ok(())
     }
 
-    fn visit_last(&self, family: Family, range: (Key, Key), visit: &mut RowVisitor<'_>) -> Result<(), StorageFailure> {
-        self.range(family, range).next_back().into_iter().for_each(|(key, row)| _ = visit(key.as_slice(), row));
-        Ok(())
+    fn last(&self, family: Family, range: (Key, Key)) -> Result<Option<KeyAndValue>, StorageFailure> {
+        Ok(self.range(family, range).next_back().map(|(key, row)| (key.as_slice().to_vec(), row.to_vec())))
     }
 
     fn value(&self, family: Family, key: &Key) -> Result<Option<Vec<u8>>, StorageFailure> {

@@ -130,8 +130,6 @@ struct EngineState {
     env: Env,
     write_queue: Arc<WriteQueue>,
     store: Arc<Store>,
-    /// False on a simulated disk.
-    has_threads: bool,
     maintenance: tokio::sync::Mutex<StorageMaintenance>,
     scrubber: Mutex<Scrubber>,
     /// The statistics that storage maintenance collects.
@@ -146,7 +144,7 @@ pub struct Engine(Arc<EngineState>);
 
 /// Takes a snapshot of all `engines` at a single point in time, each into its own directory: see `snapshot::link`.
 pub(crate) fn link_snapshot(engines: &[(&Engine, PathBuf)]) -> Result<Vec<FilePrefix>, StorageFailure> {
-    if engines.iter().any(|(engine, _)| !engine.0.has_threads) {
+    if engines.iter().any(|(engine, _)| !engine.0.store.has_threads()) {
         return Err(StorageFailure("an in-memory disk cannot be backed up".into()));
     }
     snapshot::link(&Vec::from_iter(engines.iter().map(|(engine, to)| (&*engine.0.store, to))))
@@ -184,7 +182,6 @@ impl Engine {
     }
 
     fn over(env: &Env, medium: StorageBackend<'_>, options: &EngineOptions) -> Result<Engine, StorageFailure> {
-        let has_threads = medium.has_threads;
         let store = Arc::new(Store::open(env, medium, options)?);
         let is_converting = !store.first_sealing.lock().is_converted;
         let figures = StorageStats { is_converting, ..StorageStats::default() };
@@ -192,17 +189,7 @@ impl Engine {
         let env = env.clone();
         let figures = Mutex::new(figures);
         let (maintenance, scrubber, unsorted_bytes, log_keys) = Default::default();
-        let state = EngineState {
-            env,
-            write_queue,
-            store,
-            has_threads,
-            maintenance,
-            scrubber,
-            figures,
-            unsorted_bytes,
-            log_keys,
-        };
+        let state = EngineState { env, write_queue, store, maintenance, scrubber, figures, unsorted_bytes, log_keys };
         Ok(Engine(Arc::new(state)))
     }
 
@@ -336,7 +323,7 @@ impl Engine {
 
     /// See [`RangeRead::run`].
     pub(crate) fn verified_ranges(&self, read: &RangeRead) -> Option<Vec<SummarizedRange>> {
-        self.0.has_threads.then(|| read.run(&self.0.store))?
+        self.0.store.has_threads().then(|| read.run(&self.0.store))?
     }
 
     /// True if `is_whole` accepts a batch that was read.
@@ -347,7 +334,7 @@ impl Engine {
     /// Runs the sealing and space reclamation that is due, outside the async worker threads. Call it every second, and
     /// again immediately if it returns true. It can take minutes if the disk is busy; a concurrent caller waits.
     pub async fn keep_up(&self, rules: MaintenanceRules) -> Result<bool, StorageFailure> {
-        if !self.0.has_threads {
+        if !self.0.store.has_threads() {
             return self.run_maintenance(&rules).await;
         }
         let engine = self.clone();
@@ -355,21 +342,13 @@ impl Engine {
     }
 
     async fn run_maintenance(&self, rules: &MaintenanceRules) -> Result<bool, StorageFailure> {
-        let EngineState { env, write_queue, store, has_threads, maintenance, figures, .. } = &*self.0;
+        let EngineState { env, write_queue, store, maintenance, figures, .. } = &*self.0;
         let mut maintenance = maintenance.lock().await;
         if write_queue.is_closed() || write_queue.failure().is_some() {
             store.maintenance.finish();
             return Ok(false);
         }
-        let mut work = MaintenanceContext {
-            env,
-            write_queue,
-            store,
-            rules,
-            figures,
-            has_thread: *has_threads,
-            class: IoClass::Reclaim,
-        };
+        let mut work = MaintenanceContext { env, write_queue, store, rules, figures, class: IoClass::Reclaim };
         figures.lock().is_running = true;
         store.maintenance.begin();
         let outcome = maintenance.run(&mut work, &self.0.unsorted_bytes).await;
@@ -386,7 +365,7 @@ impl Engine {
     /// simulated disk, whose write queue may be a task on this thread.
     pub(crate) fn maintain_blocking(&self, rules: &MaintenanceRules) -> Result<bool, StorageFailure> {
         let mut has_worked = false;
-        while self.0.has_threads && block_on(self.run_maintenance(rules))? {
+        while self.0.store.has_threads() && block_on(self.run_maintenance(rules))? {
             has_worked = true;
         }
         Ok(has_worked)
@@ -451,7 +430,7 @@ impl Engine {
     pub fn close(&self, wait: bool) {
         self.0.write_queue.close();
         // The write queue of a simulated disk is a task that may run on this thread, so it is not waited for.
-        if wait && self.0.has_threads {
+        if wait && self.0.store.has_threads() {
             self.0.write_queue.wait_for_end();
             drop(block_on(self.0.maintenance.lock()));
             drop(self.0.scrubber.lock());

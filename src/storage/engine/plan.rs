@@ -179,15 +179,15 @@ pub(super) fn locate_all(view: &dyn RowView, mut ids: Range<BatchId>) -> Result<
 /// A start position from which a plan reaches the last batch in `ids` after only a few others; `None` if the range
 /// cannot contain a batch.
 pub(super) fn floor(view: &dyn RowView, mut ids: Range<BatchId>) -> Result<Option<BatchId>, StorageFailure> {
+    let last_row = |from, to| {
+        let last = view.last(Family::Batches, (key_of(from), key_of(to)));
+        last.map(|last| last.and_then(|(key, row)| BatchRow::decode(&key, &row)).map(|(id, _)| id))
+    };
     let mut found = None;
     while !ids.is_empty() {
         let block = last_block(view, &ids)?;
         let from = block.as_ref().map_or(ids.start, |block| block.ids.start.max(ids.start));
-        let mut row = None;
-        view.visit_last(Family::Batches, (key_of(from), key_of(ids.end)), &mut |key, value| {
-            row = BatchRow::decode(key, value).map(|(id, _)| id);
-            false
-        })?;
+        let row = last_row(from, ids.end)?;
         let Some(block) = block.filter(|_| row.is_none()) else { return Ok(row.or(found)) };
         let searched = from..block.ids.end.min(ids.end);
         let range_tombstones = stored_tombstones(view, &(from..ids.end))?;
@@ -199,12 +199,8 @@ pub(super) fn floor(view: &dyn RowView, mut ids: Range<BatchId>) -> Result<Optio
         found = parts.first().map(|part| part.start).or(found);
         // A range tombstone may hide very many blocks, but only a batch with its own row can be live under it.
         let hidden = range_tombstones.first().map_or(from, |tombstone| tombstone.start.clamp(ids.start, from));
-        view.visit_last(Family::Batches, (key_of(hidden), key_of(from)), &mut |key, value| {
-            row = BatchRow::decode(key, value).map(|(id, _)| id);
-            false
-        })?;
-        if row.is_some() {
-            return Ok(row);
+        if let Some(row) = last_row(hidden, from)? {
+            return Ok(Some(row));
         }
         ids.end = hidden;
     }

@@ -19,7 +19,7 @@ use rocksdb::{
 
 use super::full::{ExhaustedResource, Failure};
 use super::row_changes::RowChange;
-use super::rows::{ChangeList, RowStore, RowView, RowVisitor};
+use super::rows::{ChangeList, KeyAndValue, RowStore, RowView, RowVisitor};
 use super::write::{CORRUPT, StorageFailure};
 use super::{rocks_files, volume};
 use crate::findings::{Finding, Severity};
@@ -262,25 +262,17 @@ impl RowStore for RocksRows {
 }
 
 impl RocksView<'_> {
-    fn iterator(&self, family: Family, (from, to): (Key, Key)) -> Result<DBRawIterator<'_>, StorageFailure> {
-        let mut options = ReadOptions::default();
-        options.set_iterate_lower_bound(from.min(to).as_slice());
-        options.set_iterate_upper_bound(to.as_slice());
-        Ok(self.snapshot.raw_iterator_cf_opt(&family_of(&self.of.rows, family)?, options))
+    fn iterator(&self, family: Family, range: (Key, Key)) -> Result<DBRawIterator<'_>, StorageFailure> {
+        Ok(self.snapshot.raw_iterator_cf_opt(&family_of(&self.of.rows, family)?, within(range)))
     }
 }
 
 impl RowView for RocksView<'_> {
     fn visit(&self, family: Family, range: (Key, Key), visit: &mut RowVisitor<'_>) -> Result<(), StorageFailure> {
-        let mut rows = self.iterator(family, range)?;
-        rows.seek_to_first();
-        while rows.item().is_some_and(|(key, row)| visit(key, row)) {
-            rows.next();
-        }
-        self.of.checked(rows.status()).map_err(failed("scan"))
+        self.of.checked(visit_all(self.iterator(family, range)?, visit)).map_err(failed("scan"))
     }
 
-    fn visit_last(&self, family: Family, range: (Key, Key), visit: &mut RowVisitor<'_>) -> Result<(), StorageFailure> {
+    fn last(&self, family: Family, range: (Key, Key)) -> Result<Option<KeyAndValue>, StorageFailure> {
         let mut rows = self.iterator(family, range)?;
         // A backward seek ignores the lower bound while it skips range deletions: in an empty range, it would step over
         // those of all earlier logs. Only batch rows are deleted by range before such a seek.
@@ -291,13 +283,29 @@ impl RowView for RocksView<'_> {
         if may_have_rows {
             rows.seek_to_last();
         }
-        rows.item().into_iter().for_each(|(key, row)| _ = visit(key, row));
-        self.of.checked(rows.status()).map_err(failed("seek"))
+        self.of.checked(rows.status()).map_err(failed("seek"))?;
+        Ok(rows.item().map(|(key, row)| (key.to_vec(), row.to_vec())))
     }
 
     fn value(&self, family: Family, key: &Key) -> Result<Option<Vec<u8>>, StorageFailure> {
         self.of.checked(self.snapshot.get_cf(&family_of(&self.of.rows, family)?, key)).map_err(failed("read"))
     }
+}
+
+/// Read options for the rows with `from ≤ key < to`.
+pub(super) fn within((from, to): (Key, Key)) -> ReadOptions {
+    let mut options = ReadOptions::default();
+    options.set_iterate_range(from.min(to).as_slice()..to.as_slice());
+    options
+}
+
+/// Visits the rows of an iterator in order, until `visit` returns false.
+pub(super) fn visit_all(mut rows: DBRawIterator<'_>, visit: &mut RowVisitor<'_>) -> Result<(), rocksdb::Error> {
+    rows.seek_to_first();
+    while rows.item().is_some_and(|(key, row)| visit(key, row)) {
+        rows.next();
+    }
+    rows.status()
 }
 
 pub(super) fn checkpoint(rows: &DB, to: &Path) -> Result<(), StorageFailure> {
@@ -360,18 +368,13 @@ fn find_damage(open: &DB, pace: &dyn Fn(u64) -> bool) -> Option<String> {
         Ok(db) => db,
         Err(failure) => return disk_error_text(failure.0),
     };
+    let mut bytes = 0;
     for family in FAMILIES {
-        let mut rows = db.raw_iterator_cf_opt(family_of(&db, family).ok()?, everything());
-        let mut bytes = 0;
-        rows.seek_to_first();
-        while let Some((key, row)) = rows.item() {
+        let visited = visit_all(db.raw_iterator_cf_opt(family_of(&db, family).ok()?, everything()), &mut |key, row| {
             bytes += key.len() + row.len();
-            if bytes >= STEP_BYTES && !pace(std::mem::take(&mut bytes) as u64) {
-                return None;
-            }
-            rows.next();
-        }
-        if let Err(error) = rows.status() {
+            bytes < STEP_BYTES || pace(std::mem::take(&mut bytes) as u64)
+        });
+        if let Err(error) = visited {
             return disk_error_text(error.to_string());
         }
     }
@@ -403,7 +406,7 @@ mod tests {
         set_perf_stats(PerfStatsLevel::EnableCount);
         let mut counters = PerfContext::default();
         counters.reset();
-        store.view().visit_last(Family::Batches, range(logs), &mut |_, _| panic!("a deleted row")).unwrap();
+        assert_eq!(store.view().last(Family::Batches, range(logs)), Ok(None));
         counters.metric(PerfMetric::UserKeyComparisonCount)
     }
 

@@ -10,6 +10,9 @@ use super::row_changes::RowChange;
 use super::write::StorageFailure;
 use crate::keys::{Family, Key};
 
+/// A row.
+pub type KeyAndValue = (Vec<u8>, Vec<u8>);
+
 /// A visitor that receives a row's key and value, and returns whether to continue.
 pub(super) type RowVisitor<'a> = dyn FnMut(&[u8], &[u8]) -> bool + 'a;
 
@@ -55,15 +58,14 @@ pub(super) trait RowView {
     /// Visits rows `from ≤ key < to` in order.
     fn visit(&self, family: Family, range: (Key, Key), visit: &mut RowVisitor<'_>) -> Result<(), StorageFailure>;
 
-    /// Visits the last row with `from ≤ key < to`, if there is one.
-    fn visit_last(&self, family: Family, range: (Key, Key), visit: &mut RowVisitor<'_>) -> Result<(), StorageFailure> {
+    /// The last row with `from ≤ key < to`.
+    fn last(&self, family: Family, range: (Key, Key)) -> Result<Option<KeyAndValue>, StorageFailure> {
         let mut last = None;
         self.visit(family, range, &mut |key, row| {
             last = Some((key.to_vec(), row.to_vec()));
             true
         })?;
-        last.into_iter().for_each(|(key, row)| _ = visit(&key, &row));
-        Ok(())
+        Ok(last)
     }
 
     /// The value of one row.

@@ -9,33 +9,28 @@
 use std::io;
 use std::sync::{Arc, LazyLock};
 
-use futures_util::FutureExt;
 use parking_lot::Mutex;
 
+use super::blocking::{LazyJob, start_job};
 use super::direct::HUGE_PAGE_BYTES;
 use super::disk::DiskFile;
 use super::io_budget::IoClass;
 use super::scheduler::IoScheduler;
-
-/// A sync that is done by the first thread that needs its result, so waiting for it never needs a free thread.
-type LazySync = Arc<LazyLock<io::Result<()>, Box<dyn FnOnce() -> io::Result<()> + Send>>>;
 
 /// Each write has at most [`super::io_budget::SLICE_BYTES`].
 pub(super) struct ScheduledFile {
     pub file: Arc<dyn DiskFile>,
     pub scheduler: Arc<IoScheduler>,
     pub class: IoClass,
-    pub syncing: Mutex<Option<LazySync>>,
+    pub syncing: Mutex<Option<LazyJob<io::Result<()>>>>,
 }
 
 impl ScheduledFile {
     fn start_sync(&self) -> io::Result<()> {
         self.wait_for_sync()?;
         let file = self.file.clone();
-        let sync: LazySync = Arc::new(LazyLock::new(Box::new(move || file.sync())));
-        *self.syncing.lock() = Some(sync.clone());
-        // A single poll starts the work.
-        self.scheduler.env.priority_blocking(move || sync.is_ok()).now_or_never();
+        let sync: LazyJob<_> = Arc::new(LazyLock::new(Box::new(move || file.sync())));
+        start_job(&self.scheduler.env, self.syncing.lock().insert(sync).clone());
         Ok(())
     }
 
@@ -60,12 +55,12 @@ impl DiskFile for ScheduledFile {
     fn write(&self, bytes: &[u8], at: u64) -> io::Result<()> {
         self.scheduler.wait_for_turn(self.class, bytes.len());
         self.file.write(bytes, at)?;
-        let is_sliced = self.scheduler.is_limited(self.class) && self.scheduler.has_producers();
-        let is_due = is_sliced || (at + bytes.len() as u64).is_multiple_of(HUGE_PAGE_BYTES as u64);
-        if !is_due || !self.scheduler.may_block {
-            return Ok(());
+        let ends_step = self.scheduler.may_block && (at + bytes.len() as u64).is_multiple_of(HUGE_PAGE_BYTES as u64);
+        match self.scheduler.has_producers() {
+            true if ends_step || self.scheduler.is_limited(self.class) => self.sync(),
+            false if ends_step => self.start_sync(),
+            _ => Ok(()),
         }
-        if self.scheduler.has_producers() || self.scheduler.env.has_ended() { self.sync() } else { self.start_sync() }
     }
 
     fn length(&self) -> io::Result<u64> {

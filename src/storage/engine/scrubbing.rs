@@ -13,15 +13,14 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::batch_rows::{BatchRow, ID_END, key_of};
-use super::blocks::SealedBlock;
 use super::catalog::{self, FileRow};
 use super::direct;
 use super::disk::ignore_not_found;
 use super::groups::StoredFile;
-use super::inspection::{checked_batches, is_intact_batch};
+use super::inspection::is_intact_block;
 use super::io_budget::IoClass;
 use super::rows::visit_decoded;
-use super::sealed_file::verify_sealed_blocks;
+use super::sealed_file::verify_sealed_file;
 use super::store::Store;
 use super::value_format::{self, FileNumber, SEALED, VALUES, directory_of};
 use super::windowed_file::WindowedFile;
@@ -195,11 +194,7 @@ fn examine(pace: &Arc<ScrubThrottle>, number: FileNumber) -> io::Result<Option<S
         return Ok(findings?.first().map(|it| format!("at byte {}: {}", it.at.unwrap_or(0), it.what)));
     }
     // Sealing copies a damaged batch unchanged, so the checksum of its block may still be valid.
-    let is_intact = |block: &SealedBlock, bytes: &[u8]| {
-        let batches = checked_batches(block, bytes);
-        batches.is_some_and(|batches| batches.into_iter().all(|(id, range)| is_intact_batch(id, None, &bytes[range])))
-    };
-    let wrong = verify_sealed_blocks(&file, number, &|_| {}, &is_intact)?;
+    let wrong = verify_sealed_file(&file, number, &|_| {}, &is_intact_block)?;
     Ok(wrong.first().map(|(at, what)| format!("at byte {at}: {what}")))
 }
 

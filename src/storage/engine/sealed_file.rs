@@ -119,17 +119,8 @@ impl SealedWriter {
 /// The position and description of a defect in a sealed file.
 type SealedFileDefect = (u64, &'static str);
 
-/// Checks every byte of a sealed file. `note_read` is called with the size of each read.
+/// Checks every byte of a sealed file, and each block with `is_intact`. `note_read` gets the size of each read.
 pub(super) fn verify_sealed_file(
-    file: &dyn DiskFile,
-    number: FileNumber,
-    note_read: &dyn Fn(u64),
-) -> io::Result<Vec<SealedFileDefect>> {
-    verify_sealed_blocks(file, number, note_read, &|_, _| true)
-}
-
-/// Like [`verify_sealed_file`], but also validates the bytes of each block with `is_intact`.
-pub(super) fn verify_sealed_blocks(
     file: &dyn DiskFile,
     number: FileNumber,
     note_read: &dyn Fn(u64),
@@ -140,7 +131,8 @@ pub(super) fn verify_sealed_blocks(
         Err(flaw) => wrong.push(flaw),
         Ok(blocks) => {
             for (block, sum) in blocks {
-                let bytes = read(file, block.place.at, block.place.length as usize, note_read)?;
+                let bytes = file.read_vec(block.place.at, block.place.length as usize)?;
+                note_read(bytes.len() as u64);
                 if crc32c::crc32c(&bytes) != sum || !is_intact(&block, &bytes) {
                     wrong.push((block.place.at, "block checksum mismatch"));
                 }
@@ -156,7 +148,7 @@ pub(super) fn read_table(
     number: FileNumber,
     note_read: &dyn Fn(u64),
 ) -> io::Result<Result<Vec<(SealedBlock, u32)>, SealedFileDefect>> {
-    let read = |at: u64, length: usize| read(file, at, length, note_read);
+    let read = |at, length| file.read_vec(at, length).inspect(|_| note_read(length as u64));
     let length = file.length()?;
     if length < BLOCK as u64 || read(0, FILE_HEADER_BYTES)? != file_header(MAGIC, number, 0) {
         return Ok(Err((0, "the data file has an invalid header")));
@@ -189,10 +181,4 @@ pub(super) fn read_table(
         next = place.end();
     }
     Ok(Ok(blocks))
-}
-
-fn read(file: &dyn DiskFile, at: u64, length: usize, note_read: &dyn Fn(u64)) -> io::Result<Vec<u8>> {
-    let mut bytes = vec![0; length];
-    note_read(length as u64);
-    file.read_exact(&mut bytes, at).map(|()| bytes)
 }

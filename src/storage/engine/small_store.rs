@@ -12,9 +12,12 @@ use rocksdb::{
     BottommostLevelCompaction, Cache, CompactOptions, DB, IteratorMode, ReadOptions, WriteBatch, WriteOptions,
 };
 
-use super::full::{DiskFullState, retry_while_full};
-use super::rocks::{check_live_files, checkpoint, failed, failure, quiet_options, shared_options, small_tables};
+use super::full::{DiskFullState, FULL_DISK_BACKOFF, retry_while_full};
+use super::rocks::{
+    check_live_files, checkpoint, everything, failed, failure, quiet_options, shared_options, small_tables, visit_all,
+};
 use super::rocks_files;
+use super::rows::KeyAndValue;
 use super::write::StorageFailure;
 use crate::findings::Severity;
 
@@ -52,9 +55,6 @@ fn check_files(folder: &Path) -> Result<(), StorageFailure> {
         None => Ok(()),
     }
 }
-
-/// A row of a small store.
-pub type KeyAndValue = (Vec<u8>, Vec<u8>);
 
 /// A small ordered store with synced writes, for the metadata quorum's own log. Cheap to clone.
 #[derive(Clone)]
@@ -97,7 +97,13 @@ impl SmallStore {
         let data = batch.data().to_vec();
         let mut batch = Some(batch);
         let fullness = DiskFullState::default();
-        retry_while_full(&|why| fullness.wait(why), || {
+        let wait = |why: &str| {
+            fullness.begin(why);
+            #[allow(clippy::disallowed_methods, reason = "no event announces free space, and this store has no Env")]
+            std::thread::sleep(FULL_DISK_BACKOFF);
+            true
+        };
+        retry_while_full(&wait, || {
             let batch = batch.take().unwrap_or_else(|| WriteBatch::from_data(&data));
             self.0.write_opt(batch, &options).map_err(failure("write metadata"))
         })?;
@@ -107,15 +113,8 @@ impl SmallStore {
 
     /// Reads every block once, so that damage is found at startup and not when the block is needed.
     fn read_all(&self) -> Result<(), StorageFailure> {
-        let mut options = ReadOptions::default();
-        options.set_verify_checksums(true);
-        options.fill_cache(false);
-        let mut rows = self.0.raw_iterator_opt(options);
-        rows.seek_to_first();
-        while rows.valid() {
-            rows.next();
-        }
-        rows.status().map_err(failed("a metadata store file is damaged"))
+        visit_all(self.0.raw_iterator_opt(everything()), &mut |_, _| true)
+            .map_err(failed("a metadata store file is damaged"))
     }
 
     /// Rewrites all files, so that none keeps a value that was replaced or deleted. Blocking.
@@ -145,12 +144,15 @@ impl SmallStore {
     /// Rows with `from ≤ key < to`, in order.
     pub fn rows(&self, from: &[u8], to: &[u8]) -> Result<Vec<KeyAndValue>, StorageFailure> {
         let mut options = ReadOptions::default();
-        options.set_iterate_upper_bound(to);
-        let mode = IteratorMode::From(from, rocksdb::Direction::Forward);
-        let rows = self.0.iterator_opt(mode, options);
-        rows.map(|row| row.map(|(key, value)| (key.into_vec(), value.into_vec())).map_err(failed("scan metadata")))
-            .collect()
+        options.set_iterate_range(from.min(to)..to);
+        collect_rows(&self.0, options).map_err(failed("scan metadata"))
     }
+}
+
+/// The rows that `options` select, in order.
+pub(super) fn collect_rows(db: &DB, options: ReadOptions) -> Result<Vec<KeyAndValue>, rocksdb::Error> {
+    let rows = db.iterator_opt(IteratorMode::Start, options);
+    rows.map(|row| row.map(|(key, value)| (key.into_vec(), value.into_vec()))).collect()
 }
 
 #[cfg(test)]

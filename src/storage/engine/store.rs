@@ -378,6 +378,11 @@ impl Store {
         flushed
     }
 
+    /// False on a simulated disk.
+    pub(super) fn has_threads(&self) -> bool {
+        self.files.scheduler().may_block
+    }
+
     /// Bytes of batches committed since the engine was opened.
     pub(super) fn appended_bytes(&self) -> u64 {
         self.appended.load(Ordering::Relaxed)

@@ -14,7 +14,7 @@ use parking_lot::{Condvar, Mutex};
 use tokio::sync::Notify;
 
 use super::commit_delay::CommitDelay;
-use super::full::DiskFullState;
+use super::full::{DiskFullState, FULL_DISK_BACKOFF};
 use super::write::{Op, StorageFailure, Write};
 use crate::keys::Family;
 use ottla_base::env::notify_soon;
@@ -31,6 +31,8 @@ const DEFERRED_BYTES_MAX: usize = 512 << 10;
 struct Queue {
     writes: VecDeque<Write>,
     closed: bool,
+    /// The writer has drained the queue and stopped.
+    has_ended: bool,
     /// The queue length at which the writer that takes the next commit wants to be woken. `None` while none waits.
     wanted: Option<usize>,
     /// The waker of a simulated disk's writer, which is a task, while it waits.
@@ -55,8 +57,8 @@ pub(super) struct WriteQueue {
     disk_full: DiskFullState,
     /// The watchdog has found that writes hang.
     is_stalled: AtomicBool,
-    ended: Mutex<bool>,
-    ended_signal: Condvar,
+    /// Signalled when the queue is closed, and when it has ended.
+    closing: Condvar,
 }
 
 impl WriteQueue {
@@ -154,12 +156,12 @@ impl WriteQueue {
         // Producers must not wait for disk space, which may take a long time, so they are woken and their requests are
         // rejected.
         self.drained.notify_waiters();
-        !self.disk_full.has_ended()
+        !self.is_closed()
     }
 
     /// Pauses before a retry on a full disk; false if the engine is closed. Blocking.
     pub(super) fn wait_for_disk_space(&self, why: &str) -> bool {
-        self.record_disk_full(why) && self.disk_full.wait(why)
+        self.record_disk_full(why) && self.sleep_unless_closed(FULL_DISK_BACKOFF)
     }
 
     /// True while writes are blocked on a full disk.
@@ -265,32 +267,27 @@ impl WriteQueue {
     /// Stops accepting writes. Queued writes are still committed.
     pub(super) fn close(&self) {
         self.queue.lock().closed = true;
-        self.disk_full.end();
+        self.closing.notify_all();
         self.filled.notify_all();
         let task = self.queue.lock().task.take();
         task.into_iter().for_each(Waker::wake);
     }
 
-    /// Sleeps for `pause`, or until the writer has stopped. Returns false once the write queue is closed. Blocking.
+    /// Sleeps for `pause`. Returns false as soon as the write queue is closed. Blocking.
     pub(super) fn sleep_unless_closed(&self, pause: Duration) -> bool {
-        let mut ended = self.ended.lock();
-        if !*ended && !pause.is_zero() {
-            self.ended_signal.wait_for(&mut ended, pause);
-        }
-        !*ended && !self.is_closed()
+        let mut queue = self.queue.lock();
+        self.closing.wait_while_for(&mut queue, |queue| !queue.closed, pause);
+        !queue.closed
     }
 
     /// Signals that the writer has drained the queue and stopped.
     pub(super) fn end(&self) {
-        *self.ended.lock() = true;
-        self.ended_signal.notify_all();
+        self.queue.lock().has_ended = true;
+        self.closing.notify_all();
     }
 
     /// Waits until the writer has stopped. Blocking.
     pub(super) fn wait_for_end(&self) {
-        let mut ended = self.ended.lock();
-        while !*ended {
-            self.ended_signal.wait(&mut ended);
-        }
+        self.closing.wait_while(&mut self.queue.lock(), |queue| !queue.has_ended);
     }
 }

@@ -10,7 +10,7 @@ use super::survey::SealableRows;
 use super::work::{CatalogCache, CatalogEdits, MaintenanceContext};
 use crate::engine::batch_rows::{BatchId, ID_END};
 use crate::engine::catalog::FileRow;
-use crate::engine::inspection::{Inspector, StoredBatch};
+use crate::engine::inspection::Inspector;
 use crate::engine::plan::{BatchSource, locate_all};
 use crate::engine::value_format::{FileNumber, SEALED};
 use crate::engine::write::StorageFailure;
@@ -93,11 +93,7 @@ async fn locate(
     let mut inspector = Inspector::new(work.store);
     let mut damaged = Vec::new();
     for source in sources {
-        // A block whose row has changed is covered by a range tombstone, and its remainder must be checked again.
-        let batches = inspector.confirmed(&source)?;
-        if batches.is_none_or(|batches| batches.iter().any(|(_, batch)| matches!(batch, StoredBatch::Damaged(_)))) {
-            damaged.push(source.ids());
-        }
+        damaged.extend(inspector.is_suspect(&source)?.then(|| source.ids()));
         work.end_step().await?;
     }
     Ok(damaged)
@@ -115,10 +111,7 @@ fn still_damaged_ranges(
         let sources = locate_all(&*work.store.view()?, ids.clone())?;
         for source in sources.iter().filter(|source| source.place().is_some_and(|place| place.file == file)) {
             // The remainder of a block may be intact.
-            let is_damaged = source.ids() == ids
-                || inspector
-                    .confirmed(source)?
-                    .is_none_or(|batches| batches.iter().any(|(_, batch)| matches!(batch, StoredBatch::Damaged(_))));
+            let is_damaged = source.ids() == ids || inspector.is_suspect(source)?;
             left.extend(is_damaged.then(|| source.ids()));
         }
     }

@@ -16,7 +16,7 @@ use crate::engine::batch_rows::{BatchId, key_of, log_of_id};
 use crate::engine::block_rows::{BlockRow, visit_block_rows};
 use crate::engine::blocks::SealedBlock;
 use crate::engine::catalog::FileRow;
-use crate::engine::inspection::{checked_batches, is_intact_batch};
+use crate::engine::inspection::is_intact_block;
 use crate::engine::value_format::{FileNumber, SEALED};
 use crate::engine::write::{StorageFailure, io_failure};
 use crate::keys::{Family, LogNumber};
@@ -165,10 +165,7 @@ fn next_rows(work: &MaintenanceContext<'_>, ids: &mut Range<BatchId>) -> Result<
 /// The bytes of each block, and whether they are intact; `None` if a block cannot be read.
 fn read(work: &MaintenanceContext<'_>, sources: &mut CopySources, row: &BlockRow) -> Option<Vec<(Vec<u8>, bool)>> {
     let read = |block: &SealedBlock| {
-        let is_intact = |bytes: &[u8]| {
-            let is_fine = |(id, range)| !block.ids.contains(&id) || is_intact_batch(id, None, &bytes[range]);
-            checked_batches(block, bytes).is_some_and(|batches| batches.into_iter().all(is_fine))
-        };
+        let is_intact = |bytes: &[u8]| is_intact_block(block, bytes);
         let read = sources.read(work, block.place, &is_intact).map(|(bytes, is_intact)| (bytes.to_vec(), is_intact));
         read.inspect_err(|failure| work.store.files.damage().report(block.place.file, &failure.0)).ok()
     };

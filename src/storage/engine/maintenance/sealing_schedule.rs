@@ -173,7 +173,7 @@ impl SealingSchedule {
         self.saturated_since = self.saturated_since.filter(|_| is_saturated || oldest.number < active);
         if is_needed {
             Some(SealingTrigger::Needed)
-        } else if !is_old && self.saturated_since.is_some_and(|since| waits_for_burst(work, since, bytes)) {
+        } else if !is_old && self.saturated_since.is_some_and(|at| waits_for_burst(work, is_saturated, at, bytes)) {
             None
         } else if is_early && (is_saturated || work.store.held.has_closed_file(active)) {
             self.saturated_since = self.saturated_since.or(is_saturated.then_some(now));
@@ -290,11 +290,9 @@ impl SealingSchedule {
 /// True if the `unsealed_bytes` of a burst wait for its end, and then for consumers that read from the disk. Sealing
 /// them in place and sorting them soon afterwards would index them twice. The burst's first file does not wait, because
 /// it shows which logs are slow, and the others wait only while the batches of those logs fit into memory.
-fn waits_for_burst(work: &MaintenanceContext<'_>, saturated_since: Instant, unsealed_bytes: u64) -> bool {
-    let is_short = work.env.now() < saturated_since + work.rules.seal_delay / 3;
-    let write_rate = work.load().write_rate;
-    let can_hold = work.store.held.bytes() <= work.store.capacity.lock().hold_limits(write_rate).bytes_max / 4 * 3;
-    let is_writing = is_short && can_hold && work.is_saturated() && write_rate >= BURST_RATE_MIN;
+fn waits_for_burst(work: &MaintenanceContext<'_>, is_saturated: bool, since: Instant, unsealed_bytes: u64) -> bool {
+    let is_short = is_saturated && work.env.now() < since + work.rules.seal_delay / 3;
+    let is_writing = is_short && work.load().write_rate >= BURST_RATE_MIN && !work.store.held.is_nearly_full();
     let is_reading = work.burst_ended().is_some() && work.has_busy_readers();
     (is_writing || is_reading) && unsealed_bytes < work.rules.room_bytes && !work.rules.seals_all
 }

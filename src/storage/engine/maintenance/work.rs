@@ -75,8 +75,6 @@ pub(in crate::engine) struct MaintenanceContext<'a> {
     pub store: &'a Store,
     pub rules: &'a MaintenanceRules,
     pub figures: &'a Mutex<StorageStats>,
-    /// False on a simulated disk.
-    pub has_thread: bool,
     /// The priority of the current job's reads and writes.
     pub class: IoClass,
 }
@@ -273,7 +271,7 @@ impl MaintenanceContext<'_> {
     /// other tasks.
     pub(super) async fn end_step(&mut self) -> Result<(), StorageFailure> {
         self.store.maintenance.advance();
-        if !self.has_thread {
+        if !self.store.has_threads() {
             self.env.sleep(Duration::from_millis(self.env.random_below(8))).await;
         }
         if self.write_queue.is_closed() { Err(StorageFailure("closed".into())) } else { Ok(()) }
