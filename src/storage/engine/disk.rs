@@ -6,8 +6,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::Arc;
 
-use super::volume::{self, BLOCK};
-use ottla_base::env::Env;
+use super::volume::BLOCK;
 use ottla_base::system;
 
 /// How a file is opened.
@@ -61,11 +60,6 @@ pub(super) trait DiskFile: Send + Sync {
 
     /// Evicts the file from the page cache.
     fn forget_cached(&self) -> io::Result<()> {
-        Ok(())
-    }
-
-    /// Frees the blocks of a file whose removal is on stable storage, without stalling the disk.
-    fn free(&self, _env: &Env, _has_producers: &dyn Fn() -> bool) -> io::Result<()> {
         Ok(())
     }
 
@@ -160,10 +154,6 @@ impl DiskFile for File {
 
     fn forget_cached(&self) -> io::Result<()> {
         system::forget_cached(self)
-    }
-
-    fn free(&self, env: &Env, has_producers: &dyn Fn() -> bool) -> io::Result<()> {
-        volume::free_in_steps(env, self, has_producers)
     }
 }
 

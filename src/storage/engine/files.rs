@@ -25,6 +25,7 @@ use super::value_format::{
     self, COMPLETE, FileNumber, SEALED, SPARE, TEMP_SUFFIX, VALUES, directory_of, path_in, path_of,
 };
 use super::verifications::VALID_MAX;
+use super::volume::shrink_in_steps;
 use super::watched_file::{ReadWatch, WatchedFile};
 use ottla_base::env::Env;
 
@@ -206,11 +207,24 @@ impl DataFiles {
         self.names.lock()
     }
 
-    /// Creates the draft of a sealed file. It is written through the page cache, where its readers find it.
-    pub(super) fn draft(&self, number: FileNumber, class: IoClass) -> io::Result<Arc<dyn DiskFile>> {
-        let file = self.disk.open(&self.path_as(number, TEMP_SUFFIX), OpenMode::Write(false))?;
-        file.set_length(0)?;
-        Ok(Arc::new(ScheduledFile { file, scheduler: self.watch.scheduler.clone(), class, syncing: Mutex::default() }))
+    /// Creates the draft of a sealed file. It is written through the page cache, where its readers find it. A draft
+    /// that is made from a `spare` has its old bytes until they are overwritten or truncated.
+    pub(super) fn draft(
+        &self,
+        number: FileNumber,
+        class: IoClass,
+        spare: Option<FileNumber>,
+    ) -> io::Result<ScheduledFile> {
+        let path = self.path_as(number, TEMP_SUFFIX);
+        if let Some(spare) = spare {
+            self.disk.rename(&self.path_as(spare, SPARE), &path).or_else(|_| self.remove_spare(spare))?;
+            // Without a journal, a power failure could otherwise leave the file with both names, or with neither.
+            [number, spare]
+                .into_iter()
+                .try_for_each(|file| self.disk.sync_folder(&directory_of(&self.folder, file)))?;
+        }
+        let file = self.disk.open(&path, OpenMode::Write(false))?;
+        Ok(ScheduledFile { file, scheduler: self.watch.scheduler.clone(), class, syncing: Mutex::default() })
     }
 
     /// Durably renames a complete draft to its final name.
@@ -247,7 +261,10 @@ impl DataFiles {
         }
         let Some(file) = ignore_not_found(self.disk.open(&removed, OpenMode::Read(false)))? else { return Ok(false) };
         if as_spare && !is_read && !file.is_linked()? {
-            file.forget_cached()?;
+            // Cached pages speed up a draft, but the write queue would have to evict them.
+            if self.scheduler().has_producers() {
+                file.forget_cached()?;
+            }
             return self.disk.sync_folder(&folder).map(|()| true);
         }
         self.delete(&removed, &folder, is_read).map(|()| false)
@@ -260,10 +277,11 @@ impl DataFiles {
 
     fn delete(&self, path: &Path, folder: &Path, is_read: bool) -> io::Result<()> {
         let file = self.disk.open(path, OpenMode::Write(false))?;
+        let is_shared = is_read || file.is_linked()?;
         self.disk.remove(path)?;
         // The file's row is deleted next, so a file that reappeared after a power failure would never be cleaned up.
         self.disk.sync_folder(folder)?;
-        if !is_read && let Err(error) = file.free(self.env(), &|| self.scheduler().has_producers()) {
+        if !is_shared && let Err(error) = shrink_in_steps(&*file, 0, self.scheduler()) {
             tracing::debug!(
                 %error, file = %path.display(),
                 "cannot shrink a deleted file in steps, so its disk space will be freed in one operation"

@@ -415,3 +415,11 @@ impl Drop for MemoryFile {
         }
     }
 }
+
+#[cfg(test)]
+impl MemoryDisk {
+    /// The number of files that were ever created.
+    pub(super) fn created_files(&self) -> u64 {
+        self.0.lock().last_inode
+    }
+}

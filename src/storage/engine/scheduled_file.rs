@@ -16,6 +16,7 @@ use super::direct::HUGE_PAGE_BYTES;
 use super::disk::DiskFile;
 use super::io_budget::IoClass;
 use super::scheduler::IoScheduler;
+use super::volume::shrink_in_steps;
 
 /// Each write has at most [`super::io_budget::SLICE_BYTES`].
 pub(super) struct ScheduledFile {
@@ -61,6 +62,11 @@ impl DiskFile for ScheduledFile {
             false if ends_step => self.start_sync(),
             _ => Ok(()),
         }
+    }
+
+    fn set_length(&self, length: u64) -> io::Result<()> {
+        shrink_in_steps(&*self.file, length, &self.scheduler)?;
+        self.file.set_length(length)
     }
 
     fn length(&self) -> io::Result<u64> {

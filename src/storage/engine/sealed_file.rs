@@ -90,7 +90,7 @@ impl SealedWriter {
         ValueLocation { file: self.number, at: self.bytes(), length: bytes.len() as u32 }
     }
 
-    /// Writes the table and the trailer. Returns the size of the file, which is not synced yet.
+    /// Writes the table and the trailer, and ends the file there. Returns its size. The file is not synced yet.
     pub(super) fn finish(&mut self) -> io::Result<u64> {
         let at = self.bytes();
         let mut table = Vec::with_capacity(self.blocks.len() * ENTRY_BYTES + BLOCK);
@@ -108,7 +108,8 @@ impl SealedWriter {
         table.put_u32(crc32c::crc32c(&table));
         table.put_u32(MAGIC);
         self.appender.put(&*self.file, &table)?;
-        self.appender.flush(&*self.file).map(|_| end)
+        self.appender.flush(&*self.file)?;
+        self.file.set_length(end).map(|()| end)
     }
 
     pub(super) fn sync(&self) -> io::Result<()> {

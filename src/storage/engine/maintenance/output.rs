@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
+use std::sync::Arc;
 
 use tokio::time::Instant;
 
@@ -100,8 +101,12 @@ impl SealedOutput {
                 CatalogEdits { ops: vec![ledger.sealing.put()], files: [(number, Some(FileRow::EMPTY))].into() };
             work.commit(ledger, edits).await?;
             work.figures.lock().files += 1;
-            let file = work.store.files.draft(number, work.class).map_err(io_failure("create a data file"))?;
-            *self = SealedOutput { writer: Some(SealedWriter::new(number, file)), group, ..SealedOutput::default() };
+            // Overwriting a file that was just read back needs no new pages and no new disk blocks.
+            let spare =
+                if work.store.files.scheduler().has_producers() { None } else { work.store.values.take_spare() };
+            let file = work.store.files.draft(number, work.class, spare).map_err(io_failure("create a data file"))?;
+            let writer = Some(SealedWriter::new(number, Arc::new(file)));
+            *self = SealedOutput { writer, group, ..SealedOutput::default() };
             self.verified_at = ledger.sealing.is_converted.then(|| work.env.now());
         }
         Ok(())

@@ -61,6 +61,10 @@ struct MaintenanceSchedule {
     merge_bytes_tried: u64,
     /// When the disk was last saturated or heavily read by consumers; or when maintenance started.
     last_pressure: Option<Instant>,
+    /// The number of spares that the write queue needs.
+    spares_for_load: usize,
+    /// True if the last run did some work, and the next one follows immediately.
+    is_working: bool,
 }
 
 impl StorageMaintenance {
@@ -96,6 +100,7 @@ impl StorageMaintenance {
         let outcome = self.schedule.run(work, ledger).await;
         scheduler.set_reclaim_slack_bytes(None);
         publish(ledger);
+        self.schedule.is_working = outcome == Ok(true);
         work.store.is_reclaiming.fetch_and(!matches!(outcome, Ok(false)), Ordering::Relaxed);
         if outcome.is_err() {
             ledger.has_applied_tombstones = true;
@@ -170,7 +175,7 @@ impl MaintenanceSchedule {
         Ok(())
     }
 
-    /// Replenishes the allowance, and keeps as many spare files as the write queue needs until more files are sealed.
+    /// Replenishes the allowance, and keeps as many spare files as are needed until more files are sealed.
     fn adapt_to_load(
         &mut self,
         work: &MaintenanceContext<'_>,
@@ -188,10 +193,12 @@ impl MaintenanceSchedule {
             self.spent = self.spent.saturating_sub(earned);
             self.load = Some((now, appended));
             let per_delay = ((appended - before) as f64 / elapsed * delay) as u64;
-            ledger.spares_wanted = if per_delay < file_bytes / 8 { 0 } else { (per_delay / file_bytes + 2) as usize };
+            self.spares_for_load = if per_delay < file_bytes / 8 { 0 } else { (per_delay / file_bytes + 2) as usize };
         }
-        // A new load needs spares before it has been measured.
-        let wanted = ledger.spares_wanted.max(if work.is_busy() { 2 } else { 0 });
+        // A new load needs spares before it has been measured. Without a load, each copy leaves spares for the next.
+        self.spares_for_load = self.spares_for_load.max(if work.is_busy() { 2 } else { 0 });
+        let is_copying = self.is_working && !work.store.files.scheduler().has_producers();
+        let wanted = if is_copying { usize::MAX } else { self.spares_for_load };
         ledger.spares_wanted = wanted.min((work.rules.room_bytes / 4 / file_bytes).min(10) as usize);
         if work.rules.is_short_of_space || !work.store.options.preallocate || self.purge.is_some() {
             ledger.spares_wanted = 0;

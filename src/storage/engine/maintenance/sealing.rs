@@ -189,7 +189,7 @@ impl SealingWindow {
             }
         }
         // Frees the memory for the next window while the last file is being synced.
-        drop(sources);
+        sources.finish();
         output.finish(work, ledger).await?;
         job.complete(work);
         Ok(true)

@@ -26,7 +26,7 @@ const SURVEY_TIME_DIVISOR: u32 = 50;
 const HELD_TIME_MAX: Duration = Duration::from_secs(60);
 /// A window that is read back from disk is just large enough to give each log a run of this size, but is at least
 /// `READ_BACK_BYTES_MIN`.
-const READ_BACK_RUN_BYTES: u64 = 1 << 20;
+const READ_BACK_RUN_BYTES: u64 = 512 << 10;
 const READ_BACK_BYTES_MIN: u64 = 128 << 20;
 /// The maximum number of windows that are sealed in one run, while other work waits.
 const WINDOWS_MAX: usize = 8;

@@ -53,6 +53,11 @@ impl CopySources {
         Ok(true)
     }
 
+    /// Ends a complete copy. The prefetched files stay cached, because they are deleted or become spares next.
+    pub(super) fn finish(mut self) {
+        self.files.retain(|number, _| !self.prefetched.contains(number));
+    }
+
     /// Reads the bytes at `place`, and returns whether `is_intact` accepts them. If it rejects them, they are read once
     /// more from disk.
     pub(super) fn read(

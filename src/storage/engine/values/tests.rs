@@ -257,6 +257,24 @@ fn a_deleted_file_is_emptied_or_reused_unless_a_backup_or_a_reader_has_it() {
     }
 }
 
+#[test]
+fn an_abandoned_draft_leaves_nothing_of_its_spare_and_a_missing_spare_is_no_error() {
+    for is_missing in [false, true] {
+        let root = tempfile::tempdir().unwrap();
+        let folders = ["values", "sealed"].map(|name| root.path().join(name));
+        folders.iter().for_each(|folder| fs::create_dir(folder).unwrap());
+        if !is_missing {
+            fs::write(path_in(&folders[0], 1, SPARE), b"old").unwrap();
+        }
+        let files = DataFiles::new(Arc::new(KernelDisk), root.path(), true, IoScheduler::new(&Env::real(), false), 0);
+        let number = value_format::SEALED + 1;
+        let length = files.draft(number, crate::engine::IoClass::Immediate, Some(1)).unwrap().length().unwrap();
+        assert_eq!(length, if is_missing { 0 } else { 3 });
+        files.remove(number, false).unwrap();
+        assert_eq!(folders.map(|folder| fs::read_dir(folder).unwrap().count()), [0, 0]);
+    }
+}
+
 fn flip(root: &Path, at: u64) {
     let mut bytes = fs::read(path(root)).unwrap();
     bytes[at as usize] ^= 1;

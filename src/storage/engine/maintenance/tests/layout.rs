@@ -120,6 +120,55 @@ async fn a_short_burst_is_sorted_when_it_ends_without_being_sealed_in_place() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn sorting_overwrites_the_files_that_it_has_read_back_unless_producers_need_them() {
+    for has_producers in [false, true] {
+        let (rig, disk) = with_spares().await;
+        rig.hold_nothing();
+        rig.append(0..10, 0..900, 900).await;
+        rig.env.sleep(2 * BURST_END).await;
+        let created = disk.created_files();
+        let rules = MaintenanceRules { sort_bytes: FILE_BYTES, seals_all: true, ..rules() };
+        let producers = async {
+            loop {
+                has_producers.then(|| rig.engine.0.store.files.scheduler().note_commit(1 << 20, Duration::ZERO));
+                rig.env.sleep(BURST_END / 4).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = producers => {}
+            () = async { while rig.engine.keep_up(rules.clone()).await.unwrap() {} } => {}
+        }
+        let created = disk.created_files() - created;
+        assert!(rig.engine.figures().arranged_bytes > 8 * FILE_BYTES);
+        assert!(if has_producers { created >= 8 } else { created <= 3 }, "{created} new files");
+        // The last file is much shorter than the spare that it was made of.
+        while !rig.engine.scrub(u64::MAX).unwrap().1 {}
+        assert_eq!(rig.engine.damage_counts().found, 0);
+        rig.check_batches(3, 0..900, 900);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_spares_for_sorting_are_deleted_when_it_ends() {
+    let (rig, disk) = with_spares().await;
+    rig.hold_nothing();
+    rig.append(0..10, 0..900, 900).await;
+    for _ in 0..10 {
+        // The average write rate decays, so the write queue needs no spares.
+        rig.env.sleep(Duration::from_secs(1)).await;
+        rig.engine.0.store.files.scheduler().load();
+    }
+    let has_spares = || disk.files().iter().any(|(path, _)| path.to_string_lossy().ends_with(SPARE));
+    let rules =
+        MaintenanceRules { sort_bytes: FILE_BYTES, seals_all: true, seal_delay: Duration::from_secs(3600), ..rules() };
+    while rig.engine.keep_up(rules.clone()).await.unwrap() {}
+    assert!(has_spares());
+    rig.engine.keep_up(rules).await.unwrap();
+    assert!(!has_spares());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_burst_that_does_not_end_still_has_its_slow_logs_copied() {
     let rig = Rig::new();
     rig.saturate(0, 14, 400, &rules()).await;
