@@ -11,8 +11,7 @@ use bytes::Bytes;
 use memmap2::MmapMut;
 use parking_lot::Mutex;
 
-use super::disk::DiskFile;
-use super::volume::BLOCK;
+use super::disk::{BLOCK, DiskFile};
 use ottla_base::system;
 
 /// `at`, rounded down to a multiple of [`BLOCK`].

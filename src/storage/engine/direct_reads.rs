@@ -16,11 +16,11 @@ use tokio::time::Instant;
 
 use super::blocking::{LazyJob, start_job};
 use super::direct::{BufferPool, HUGE_PAGE_BYTES, block_start};
+use super::disk::BLOCK;
 use super::files::DataFiles;
 use super::io_budget::IoClass;
 use super::reads::{GAP_MAX, runs};
 use super::value_format::{FileNumber, ValueLocation};
-use super::volume::BLOCK;
 use ottla_base::env::Env;
 use ottla_base::memory::sorting_bytes;
 

@@ -6,8 +6,11 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::Arc;
 
-use super::volume::BLOCK;
 use ottla_base::system;
+
+/// The alignment of direct I/O, in bytes. Files are padded to it, so it is part of their format and the same on every
+/// machine. Where a file system needs a larger alignment, files go through the page cache.
+pub(super) const BLOCK: usize = 4096;
 
 /// How a file is opened.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

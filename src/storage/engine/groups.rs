@@ -18,13 +18,12 @@ use std::sync::Arc;
 
 use bytes::Buf;
 
-use super::disk::{Disk, DiskFile, KernelDisk, OpenMode};
+use super::disk::{BLOCK, Disk, DiskFile, KernelDisk, OpenMode};
 use super::row_changes;
 use super::value_format::{
     self, CHECKSUMMED_HEADER_BYTES, FILE_HEADER_BYTES, FileKind, FileNumber, GROUP_BYTES_MAX, GROUP_MAGIC,
     HEADER_BYTES, PADDED, SYNCED, VALUES,
 };
-use super::volume::BLOCK;
 use crate::findings::Finding;
 
 /// The smallest unit that a disk writes atomically.

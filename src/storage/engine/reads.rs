@@ -10,10 +10,10 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::blocks::BLOCK_BYTES_MAX;
+use super::disk::BLOCK;
 use super::files::DataFiles;
 use super::io_budget::IoClass;
 use super::value_format::ValueLocation;
-use super::volume::BLOCK;
 
 /// Locations separated by at most this many bytes are combined into one request to the device.
 pub(super) const GAP_MAX: u64 = 32 << 10;

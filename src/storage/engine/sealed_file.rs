@@ -12,11 +12,10 @@ use bytes::{Buf, BufMut};
 use super::batch_rows::{BatchFrame, BatchId, id_in, log_of_id};
 use super::blocks::SealedBlock;
 use super::direct::Appender;
-use super::disk::DiskFile;
+use super::disk::{BLOCK, DiskFile};
 use super::io_budget::SLICE_BYTES;
 use super::value_format::{FILE_HEADER_BYTES, FileNumber, ValueLocation, file_header};
 use super::verifications::verbatim_summary;
-use super::volume::BLOCK;
 use ottla_records::BatchSummary;
 use ottla_records::checksum::{self, extend_over_batch};
 

@@ -29,7 +29,7 @@ use tokio::time::Instant;
 
 use self::preallocation::Preallocation;
 use super::direct::{self, Appender};
-use super::disk::{Disk, DiskFile, OpenMode, ignore_not_found};
+use super::disk::{BLOCK, Disk, DiskFile, OpenMode, ignore_not_found};
 use super::full::{ExhaustedResource, Failure, ignore_disk_full, is_full};
 use super::groups::StoredFile;
 use super::options::EngineOptions;
@@ -37,7 +37,6 @@ use super::value_format::{
     self, FILE_HEADER_BYTES, FileKind, FileNumber, GROUP_MAGIC, HEADER_BYTES, PADDED, Position, SPARE, SYNCED,
     TEMP_SUFFIX, VALUES, ValueLocation, file_header, path_in,
 };
-use super::volume::BLOCK;
 use super::write::{CORRUPT, StorageFailure};
 use crate::findings::{Finding, Severity};
 use crate::keys::LogNumber;

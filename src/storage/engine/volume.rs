@@ -1,17 +1,13 @@
-//! The engine's file system calls for checking quotas and freeing disk blocks, and the disk block size.
+//! The engine's file system calls for checking quotas and freeing disk blocks.
 
 use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use super::disk::DiskFile;
+use super::disk::{BLOCK, DiskFile};
 use super::scheduler::IoScheduler;
 use ottla_base::system;
-
-/// The alignment of direct I/O, in bytes. Files are padded to it, so it is part of their format and the same on every
-/// machine. Where a file system needs a larger alignment, files go through the page cache.
-pub(super) const BLOCK: usize = 4096;
 
 /// An upper bound for the bytes that one flush and the following compaction write.
 const FLUSH_BYTES: u64 = 32 << 20;

@@ -149,7 +149,7 @@ async fn an_expired_verification_is_neither_used_nor_sent() {
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn a_missing_page_revokes_the_verifications_that_its_reader_may_reload() {
-    use crate::engine::{direct::block_start, volume::BLOCK};
+    use crate::engine::{direct::block_start, disk::BLOCK};
     use rustix::fs::{Advice, fadvise};
     use std::num::NonZeroU64;
 

@@ -12,9 +12,8 @@ use std::ops::Range;
 use std::sync::LazyLock;
 
 use crate::engine::direct::{AlignedBuffer, HUGE_PAGE_BYTES};
-use crate::engine::disk::DiskFile;
+use crate::engine::disk::{BLOCK, DiskFile};
 use crate::engine::full::{ignore_disk_full, is_full};
-use crate::engine::volume::BLOCK;
 
 /// Zeros are written only while the average group is at most this large, and once the file has reached this size.
 const SMALL_GROUP_BYTES: u64 = 64 << 10;
