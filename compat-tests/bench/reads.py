@@ -17,7 +17,9 @@ from pathlib import Path
 from bench import cold, replay, tls_reader, wire
 from bench.load import GB, LEADERS_LIMIT_S, ROOM, need_room
 from bench.previous import previous_builds
+from bench.progress import say
 from bench.results import Results
+from bench.settling import has_upkeep_left
 from bench.subject import Contestant, Subject
 from bench.table import AtLeastKafkas, AtMostKafkas, Below, Row
 from harness.gauges import peak_memory_bytes
@@ -53,12 +55,15 @@ class Turn:
         wire.insist(self.subject, wire.topic(self.topic, partitions), LEADERS_LIMIT_S)
         options = {"bytes": size, "partitions": partitions, "connections": 4, **shape}
         replay.wait(replay.start(self.subject, self.topic, "produce", options), size, 0)
-        deadline = time.monotonic() + IDLE_LIMIT_S
-        while time.monotonic() < deadline:
+        written = time.monotonic()
+        while time.monotonic() < written + IDLE_LIMIT_S:
             before = self.subject.cpu_s()
             time.sleep(IDLE_WINDOW_S)
             if self.subject.cpu_s() - before <= IDLE_SHARE * IDLE_WINDOW_S:
                 break
+        if self.subject.target.kind == "ottla" and has_upkeep_left(self.subject):
+            # A stalled disk also leaves the CPU idle.
+            say(f"reads {self.name}: sorting is unfinished when reads start, after {time.monotonic() - written:.0f} s")
         os.sync()
 
     def note(self, case: str, read: Callable[[], Report], writing_cpu_s_per_s: float = 0) -> None:
