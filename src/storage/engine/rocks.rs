@@ -368,12 +368,17 @@ fn find_damage(open: &DB, pace: &dyn Fn(u64) -> bool) -> Option<String> {
         Ok(db) => db,
         Err(failure) => return disk_error_text(failure.0),
     };
-    let mut bytes = 0;
     for family in FAMILIES {
+        let mut bytes = 0;
+        let mut may_continue = true;
         let visited = visit_all(db.raw_iterator_cf_opt(family_of(&db, family).ok()?, everything()), &mut |key, row| {
             bytes += key.len() + row.len();
-            bytes < STEP_BYTES || pace(std::mem::take(&mut bytes) as u64)
+            may_continue = bytes < STEP_BYTES || pace(std::mem::take(&mut bytes) as u64);
+            may_continue
         });
+        if !may_continue {
+            return None;
+        }
         if let Err(error) = visited {
             return disk_error_text(error.to_string());
         }

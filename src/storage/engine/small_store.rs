@@ -8,9 +8,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use rocksdb::{
-    BottommostLevelCompaction, Cache, CompactOptions, DB, IteratorMode, ReadOptions, WriteBatch, WriteOptions,
-};
+use rocksdb::{BottommostLevelCompaction, Cache, CompactOptions, DB, ReadOptions, WriteBatch, WriteOptions};
 
 use super::full::{DiskFullState, FULL_DISK_BACKOFF, retry_while_full};
 use super::rocks::{
@@ -151,8 +149,12 @@ impl SmallStore {
 
 /// The rows that `options` select, in order.
 pub(super) fn collect_rows(db: &DB, options: ReadOptions) -> Result<Vec<KeyAndValue>, rocksdb::Error> {
-    let rows = db.iterator_opt(IteratorMode::Start, options);
-    rows.map(|row| row.map(|(key, value)| (key.into_vec(), value.into_vec()))).collect()
+    let mut rows = Vec::new();
+    visit_all(db.raw_iterator_opt(options), &mut |key, value| {
+        rows.push((key.to_vec(), value.to_vec()));
+        true
+    })?;
+    Ok(rows)
 }
 
 #[cfg(test)]

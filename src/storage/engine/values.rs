@@ -308,6 +308,7 @@ impl ValueLog {
         appender.seek(header.len() as u64, header);
         appender.flush(&*file).map_err(failure)?;
         if kind == FileKind::Reused {
+            // A spare that was kept for sorting is still cached.
             file.forget_cached().map_err(broken)?;
             // A stale group that ended with the file would look like a damaged one that was appended.
             let length = file.length().map_err(broken)?.next_multiple_of(BLOCK as u64);

@@ -346,7 +346,8 @@ fn job_bytes_max(work: &MaintenanceContext<'_>) -> u64 {
     let by_memory = work.store.capacity.lock().job_bytes_max(work.load().write_rate);
     // The average rate takes seconds to follow the end of a burst.
     let by_memory = if work.burst_ended().is_some() { by_memory.max(2 * work.file_bytes()) } else { by_memory };
-    work.window_bytes().min(if work.sorts_from_memory() && work.store.has_threads() { by_memory } else { u64::MAX })
+    let is_limited_by_memory = work.sorts_from_memory() && work.store.has_threads();
+    if is_limited_by_memory { by_memory.min(work.window_bytes()) } else { work.window_bytes() }
 }
 
 /// The newest files that are waiting to be sorted, because they will live longest. While producers are busy, files that
