@@ -35,7 +35,7 @@ SUITES = [
                  "compat-tests/chaos/shim.c compat-tests/chaos/shims.py",
           extended=True,
           short=Part(cases="readers_of_15_mb stalled_senders erasure-plain-direct reuse-queued-buffered evicted-epoch "
-                           "expired-records not_shrunk[encrypted] 64_cpus[256]")),
+                           "expired-records not_shrunk[encrypted] 64_cpus[256] read_once[plain]")),
     Suite("disk-traffic", "bytes written and read per byte, on a fast and a saturated disk; disk use with retention",
           pytest_folder("disk-traffic"), covers="src/storage/engine src/partitions/fetcher.rs"),
     Suite("compaction", "the last value of each key stays, at its offset, and nothing else",

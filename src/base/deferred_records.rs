@@ -29,13 +29,16 @@ pub trait RecordSource: Send + Sync {
     fn load(&self, is_follower: bool) -> BoxFuture<'_, Option<Vec<Bytes>>>;
 }
 
-/// A range of a data file whose bytes were verified.
+/// Verified bytes in a data file. They need not be contiguous there.
 pub trait VerifiedRange: Send + Sync {
     /// The sender threads of the range's data directory. Only they may call [`VerifiedRange::transfer`].
     fn threads(&self) -> &Arc<SenderThreads>;
 
-    /// Calls `transfer` with the file and the position of `part` in it. Returns `None` without calling it unless the
-    /// verification is still valid and all of `part` is in the page cache.
+    /// True if a socket may be given the file's pages. Otherwise they must be copied, because the file may be reused.
+    fn is_zero_copy(&self) -> bool;
+
+    /// Calls `transfer` with the file and the location of the first contiguous bytes of `part`. Returns `None` without
+    /// calling it unless the verification is still valid and those bytes are in the page cache.
     fn transfer(&self, part: Range<usize>, transfer: &mut FileTransfer<'_>) -> Option<io::Result<usize>>;
 
     /// True if a response that still holds this range must be aborted: reads from its data directory hang, or its file
@@ -43,8 +46,8 @@ pub trait VerifiedRange: Send + Sync {
     fn is_revoked(&self) -> bool;
 }
 
-/// Reads or sends from a position of a file, and returns the number of bytes.
-pub type FileTransfer<'a> = dyn FnMut(&File, u64) -> io::Result<usize> + 'a;
+/// Reads or sends at most the given number of bytes from a position of a file, and returns how many.
+pub type FileTransfer<'a> = dyn FnMut(&File, u64, usize) -> io::Result<usize> + 'a;
 
 /// A part of a response.
 #[derive(Clone, Debug)]

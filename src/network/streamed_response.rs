@@ -1,7 +1,7 @@
 //! Sends a response that has deferred records.
 //!
-//! A file range is sent by the threads of its data directory: with `sendfile`, or in small chunks under TLS. Any other
-//! records, and a range that is no longer cached and verified, are read again here.
+//! A file range is sent by the threads of its data directory: with `sendfile`, or in small chunks under TLS or if its
+//! blocks are small. Any other records, and a range that is no longer cached and verified, are read again here.
 //!
 //! Invariant: while memory is low, a connection that waits for its client keeps only a small part of what it read.
 
@@ -24,7 +24,7 @@ use ottla_base::memory::RecordMemory;
 
 /// The maximum bytes per `sendfile` call. Their pages are looked up before each call.
 const SENDFILE_BYTES_MAX: usize = 256 << 10;
-/// The bytes that a connection copies at a time under TLS, and that it keeps of a small batch while it waits.
+/// The bytes that a connection copies from a range at a time, and that it keeps of a small batch while it waits.
 const PIECE_BYTES: usize = 64 << 10;
 /// The maximum number of times that a large batch is read because of a slow client.
 const READS_MAX: usize = 16;
@@ -116,19 +116,18 @@ impl StreamedResponse {
             };
             let Some(range) = range.as_ref().filter(|range| Arc::ptr_eq(range.threads(), threads)) else { break };
             let left = *bytes - self.sent;
-            let transferred = if let Some(socket) = stream.plaintext_socket() {
+            let transferred = if let Some(socket) = stream.plaintext_socket().filter(|_| range.is_zero_copy()) {
                 let part = self.sent..self.sent + left.min(SENDFILE_BYTES_MAX);
-                let mut send = |file: &File, at| socket.try_send_file(file, at, part.len());
+                let mut send = |file: &File, at, bytes| socket.try_send_file(file, at, bytes);
                 let sent = socket.send_with(|| range.transfer(part.clone(), &mut send).transpose()).await;
                 sent.transpose().map(|sent| sent.inspect(|count| stream.record_written(*count)))
             } else {
                 buffer.resize(left.min(PIECE_BYTES), 0);
-                let read =
-                    range.transfer(self.sent..self.sent + buffer.len(), &mut |file, at| file.read_at(&mut buffer, at));
-                if let Some(Ok(count)) = read {
-                    stream.write_all(&buffer[..count]).await?;
+                let is_copied = copy_range(&**range, self.sent, &mut buffer);
+                if is_copied {
+                    stream.write_all(&buffer).await?;
                 }
-                read
+                is_copied.then_some(Ok(buffer.len()))
             };
             match transferred {
                 Some(Ok(count @ 1..)) => self.advance(count),
@@ -219,6 +218,19 @@ async fn send_loaded(
         }
     }
     Ok(sent)
+}
+
+/// Fills `buffer` from byte `from` of `range`. Returns false if the records have to be read again.
+fn copy_range(range: &dyn VerifiedRange, from: usize, buffer: &mut [u8]) -> bool {
+    let mut filled = 0;
+    while filled < buffer.len() {
+        let part = from + filled..from + buffer.len();
+        match range.transfer(part, &mut |file, at, bytes| file.read_at(&mut buffer[filled..filled + bytes], at)) {
+            Some(Ok(count @ 1..)) => filled += count,
+            _ => return false,
+        }
+    }
+    true
 }
 
 fn range_of(part: &ResponsePart) -> Option<Arc<dyn VerifiedRange>> {

@@ -23,23 +23,29 @@ impl BatchSummary {
     pub fn with(summary: Option<BatchSummary>, header: &BatchHeader) -> BatchSummary {
         /// The multiplier of the 64-bit FNV hash.
         const PRIME: u64 = 0x100_0000_01b3;
-        let before = summary.unwrap_or(BatchSummary {
+        let fields = [header.base_offset as u64, (header.leader_epoch as u64) << 32 | u64::from(header.crc)];
+        let batch = BatchSummary {
             base_offset: header.base_offset,
             first_last_offset: header.last_offset(),
-            next_offset: 0,
-            leader_epoch: 0,
-            bytes: 0,
-            records: 0,
-            fingerprint: 0,
-        });
-        let fields = [header.base_offset as u64, (header.leader_epoch as u64) << 32 | u64::from(header.crc)];
-        BatchSummary {
             next_offset: header.next_offset(),
             leader_epoch: header.leader_epoch,
-            bytes: before.bytes.saturating_add(header.size_bytes() as u32),
-            records: before.records + if header.is_control() { 0 } else { header.records_count.max(0) as u64 },
-            fingerprint: fields.into_iter().fold(before.fingerprint, |hash, field| (hash ^ field).wrapping_mul(PRIME)),
-            ..before
+            bytes: header.size_bytes() as u32,
+            records: if header.is_control() { 0 } else { header.records_count.max(0) as u64 },
+            fingerprint: fields.into_iter().fold(0, |hash, field| (hash ^ field).wrapping_mul(PRIME)),
+        };
+        summary.map_or(batch, |before| before.joined(batch))
+    }
+
+    /// The summary of these batches, followed by those of `next`.
+    pub fn joined(self, next: BatchSummary) -> BatchSummary {
+        BatchSummary {
+            next_offset: next.next_offset,
+            leader_epoch: next.leader_epoch,
+            bytes: self.bytes.saturating_add(next.bytes),
+            records: self.records + next.records,
+            // A sum can be joined in any grouping. Each term includes its batch's offset, so the order still counts.
+            fingerprint: self.fingerprint.wrapping_add(next.fingerprint),
+            ..self
         }
     }
 }

@@ -49,8 +49,11 @@ impl CachedFile {
         let Some(pages) = &self.pages else { return false };
         let is_cached = pages.contain(range.clone());
         if !is_cached {
-            // The first and the last page may also belong to neighbouring blocks.
-            self.invalidate_range(CachedPages::whole_pages(range));
+            // If the first or the last page is missing, it is also reloaded for the neighbours that share it.
+            let whole = CachedPages::whole_pages(range.clone());
+            let start = if pages.contain(range.start..range.start + 1) { range.start } else { whole.start };
+            let end = if pages.contain(range.end - 1..range.end) { range.end } else { whole.end };
+            self.invalidate_range(start..end);
         }
         is_cached
     }
@@ -97,6 +100,6 @@ impl CachedFile {
     pub(super) fn transfer(&self, range: Range<u64>, transfer: &mut FileTransfer<'_>) -> Option<io::Result<usize>> {
         let file = self.watched.file.kernel_file().filter(|_| self.is_cached(range.clone()))?;
         let _pending = self.watched.watch.pending.begin();
-        Some(transfer(file, range.start))
+        Some(transfer(file, range.start, (range.end - range.start) as usize))
     }
 }

@@ -83,11 +83,12 @@ impl DirectReads {
 
     /// Prepares a direct read. Returns `None` unless `places` form a few uncached runs and a buffer is free.
     fn prepare(&self, files: &DataFiles, places: &[ValueLocation]) -> Option<LazyRead> {
+        (files.is_direct() && runs(places, GAP_MAX, u64::MAX).count() <= RUNS_MAX).then_some(())?;
         let mut parts = Vec::new();
         let mut filled = 0;
         for (run, range) in runs(places, GAP_MAX, u64::MAX) {
             let file = files.get(run[0].file).ok()??;
-            if !files.is_direct() || parts.len() == RUNS_MAX || run.iter().any(|place| file.is_middle_cached(*place)) {
+            if run.iter().any(|place| file.is_middle_cached(*place)) {
                 return None;
             }
             let start = block_start(range.start);

@@ -159,14 +159,14 @@ impl DataFiles {
         }
     }
 
-    /// Like [`DataFiles::get`], for a reader that sends ranges directly from the file; `None` if the reader must copy
-    /// them instead.
-    pub(super) fn open_for_sending(&self, number: FileNumber) -> Option<Arc<CachedFile>> {
+    /// Like [`DataFiles::get`], for a response that refers to ranges of the file; `None` if it must not. With
+    /// `is_zero_copy`, the file's pages may be given to a socket.
+    pub(super) fn open_for_sending(&self, number: FileNumber, is_zero_copy: bool) -> Option<Arc<CachedFile>> {
         let file = self.get(number).ok()?.filter(|file| file.can_send() && !self.damage().contains(number))?;
         let open = &mut *self.open.lock();
         // Stalled responses must not exhaust the file descriptors.
         (open.files.len() + open.deleted.len() <= 2 * OPEN_MAX || Arc::weak_count(&file) > 0).then_some(())?;
-        if number & SEALED == 0 {
+        if is_zero_copy && number & SEALED == 0 {
             open.sent.extend(open.files.contains_key(&number).then_some(number));
             open.sent.get(&number)?;
         }

@@ -30,8 +30,11 @@ use ottla_base::env::SenderThreads;
 use ottla_base::ids::Offset;
 use ottla_records::{BatchHeader, BatchSummary, checksum, gaps, layout};
 
-/// If ranges are smaller than this on average, sending them from their files costs more than copying them.
-const RANGE_BYTES_MIN: u64 = 32 << 10;
+/// If blocks are smaller than this on average, a response would need too much memory to list them.
+const BLOCK_BYTES_MIN: u64 = 8 << 10;
+/// If they are smaller than this, they are copied when they are sent. That costs little more than sending each from its
+/// file, and the file can still become a spare.
+const ZERO_COPY_BYTES_MIN: u64 = 32 << 10;
 /// A range that has waited longer than this is read again if its verification may have been invalidated in the
 /// meantime.
 const REVERIFY_AFTER: Duration = Duration::from_secs(1);
@@ -61,12 +64,13 @@ pub(crate) struct RangeRead {
     pub valid_for: Duration,
 }
 
-/// A verified range of a file. The weak reference keeps the file open, even after its deletion, until [`super::files`]
-/// revokes it.
+/// Verified batches in one file. The weak reference keeps the file open, even after its deletion, until
+/// [`super::files`] revokes it.
 struct FileRange {
     file: Weak<CachedFile>,
-    block: ValueLocation,
-    at: u64,
+    /// Small blocks share a range, so that their response needs little memory.
+    blocks: Vec<RangeBlock>,
+    is_zero_copy: bool,
     valid_until: Instant,
     /// The time when the read found this range, and the file's miss count at that time.
     found: (Instant, u64),
@@ -74,16 +78,24 @@ struct FileRange {
     watch: Arc<ReadWatch>,
 }
 
+/// A block whose batches, from its byte `skipped` on, are at byte `start` of a range.
+struct RangeBlock {
+    place: ValueLocation,
+    skipped: u32,
+    start: u32,
+}
+
 impl RangeRead {
     /// The first batches of the read; `None` if too few of them qualify. Blocking.
     pub(super) fn run(&self, store: &Store) -> Option<Vec<SummarizedRange>> {
-        if self.bytes_max < 4 * RANGE_BYTES_MIN || store.files.reading().is_stalled() {
+        if self.bytes_max < 4 * ZERO_COPY_BYTES_MIN || store.files.reading().is_stalled() {
             return None;
         }
-        let (blocks, count) = self.locate(store)?;
+        let (blocks, count, bytes) = self.locate(store)?;
+        let is_zero_copy = bytes >= count as u64 * ZERO_COPY_BYTES_MIN;
         let places: Vec<_> = blocks.iter().map(|block| block.place).collect();
         let files: Vec<_> =
-            places[..count].iter().map_while(|place| store.files.open_for_sending(place.file)).collect();
+            places[..count].iter().map_while(|place| store.files.open_for_sending(place.file, is_zero_copy)).collect();
         let next = &places[count..count + self.count_fitting(&blocks[count..])];
         if files.len() == count
             && let Some(read) = store.direct_reads.read(&store.files, &places[..count], next)
@@ -102,27 +114,40 @@ impl RangeRead {
             // The prefetch may have reloaded pages of verified blocks.
             earlier = find_earlier();
         }
-        let mut ranges: Vec<SummarizedRange> = Vec::with_capacity(count);
+        let mut ranges = Vec::<(BatchSummary, FileRange)>::new();
         for ((block, file), earlier) in blocks.iter().zip(&files).zip(earlier) {
-            let found = earlier.map(|it| (block.place.at, it)).or_else(|| self.verify(store, block, file));
-            let Some((at, BlockVerification { summary, at: verified })) = found else { break };
+            let found = earlier.map(|it| (0, it)).or_else(|| self.verify(store, block, file));
+            let Some((skipped, BlockVerification { summary, at: verified })) = found else { break };
+            let part = RangeBlock { place: block.place, skipped: skipped as u32, start: 0 };
+            let valid_until = verified + self.valid_for.min(VALID_MAX);
+            if let Some((before, range)) = ranges.last_mut()
+                && (range.blocks[0].place.file, before.leader_epoch) == (block.place.file, summary.leader_epoch)
+                && u64::from(before.bytes) + u64::from(summary.bytes) <= BLOCK_BYTES_MAX
+            {
+                range.blocks.push(RangeBlock { start: before.bytes, ..part });
+                *before = before.joined(summary);
+                range.valid_until = range.valid_until.min(valid_until);
+                continue;
+            }
             let range = FileRange {
                 file: Arc::downgrade(file),
-                block: block.place,
-                at,
-                valid_until: verified + self.valid_for.min(VALID_MAX),
+                blocks: vec![part],
+                is_zero_copy,
+                valid_until,
                 found: (store.files.env().now(), file.misses.load(Ordering::Relaxed)),
                 is_revoked: file.is_revoked.clone(),
                 watch: store.files.watch().clone(),
             };
-            ranges.push((summary, VerifiedBatches::InFile(Arc::new(range))));
+            ranges.push((summary, range));
         }
-        (2 * ranges.len() > count).then_some(ranges)
+        let is_enough = 2 * ranges.iter().map(|(_, range)| range.blocks.len()).sum::<usize>() > count;
+        let ranges = ranges.into_iter().map(|(summary, range)| (summary, VerifiedBatches::InFile(Arc::new(range))));
+        is_enough.then(|| ranges.collect())
     }
 
-    /// Returns the blocks starting at the first offset, and how many of them belong to this read. The others are read
-    /// ahead.
-    fn locate(&self, store: &Store) -> Option<(Vec<SealedBlock>, usize)> {
+    /// Returns the blocks starting at the first offset, and the number and size of those that belong to this read. The
+    /// others are read ahead.
+    fn locate(&self, store: &Store) -> Option<(Vec<SealedBlock>, usize, u64)> {
         let planned = self.plan(store)?;
         let is_complete = planned.end == id_in(self.log, self.offsets.end as u64);
         let as_block = |source| match source {
@@ -136,7 +161,7 @@ impl RangeRead {
         // A response that ends before a small batch must still be worth its round trip.
         let is_short = count == blocks.len() && !is_complete && bytes < (self.bytes_max / 2).min(READ_AHEAD_BYTES);
         blocks.truncate(count + count.max((READ_AHEAD_BYTES / BLOCK_BYTES_MAX) as usize));
-        (bytes >= count as u64 * RANGE_BYTES_MIN && !is_short).then_some((blocks, count))
+        (bytes >= count as u64 * BLOCK_BYTES_MIN && !is_short).then_some((blocks, count, bytes))
     }
 
     fn count_fitting(&self, blocks: &[SealedBlock]) -> usize {
@@ -155,7 +180,7 @@ impl RangeRead {
         let generation = known.generation;
         drop(known);
         let limits = PlanLimits {
-            row_bytes_min: RANGE_BYTES_MIN,
+            row_bytes_min: BLOCK_BYTES_MIN,
             block_bytes: self.bytes_max + 5 * READ_AHEAD_BYTES,
             ..PlanLimits::of(self.bytes_max)
         };
@@ -177,8 +202,8 @@ impl RangeRead {
         (is_valid && is_wanted && file.is_middle_cached(block.place)).then_some(found)
     }
 
-    /// Verifies the requested batches of a block. Returns the position where they begin.
-    fn verify(&self, store: &Store, block: &SealedBlock, file: &CachedFile) -> Option<(u64, BlockVerification)> {
+    /// Verifies the requested batches of a block. Returns the position where they begin in it.
+    fn verify(&self, store: &Store, block: &SealedBlock, file: &CachedFile) -> Option<(usize, BlockVerification)> {
         let at = store.files.env().now();
         let found = SCRATCH.with_borrow_mut(|scratch| {
             scratch.resize(BLOCK_BYTES_MAX as usize, 0);
@@ -196,7 +221,7 @@ impl RangeRead {
         if summary.bytes == block.place.length {
             store.files.watch().verifications.lock().add(block.place, BlockVerification { summary, at });
         }
-        Some((block.place.at + skipped as u64, BlockVerification { summary, at }))
+        Some((skipped, BlockVerification { summary, at }))
     }
 
     fn verify_block(&self, block: &SealedBlock, bytes: &[u8]) -> Option<(usize, BatchSummary)> {
@@ -251,15 +276,23 @@ impl VerifiedRange for FileRange {
         &self.watch.senders
     }
 
+    fn is_zero_copy(&self) -> bool {
+        self.is_zero_copy
+    }
+
     fn transfer(&self, part: Range<usize>, transfer: &mut FileTransfer<'_>) -> Option<io::Result<usize>> {
         let now = self.watch.scheduler.env.now();
         let file = self.file.upgrade()?;
+        let index = self.blocks.partition_point(|block| block.start as usize <= part.start).checked_sub(1)?;
+        let RangeBlock { place, start, skipped } = self.blocks[index];
+        let end = self.blocks.get(index + 1).map_or(part.end, |next| part.end.min(next.start as usize));
+        let in_file = |position: usize| place.at + u64::from(skipped) + position as u64 - u64::from(start);
         let may_be_reloaded =
             now >= self.found.0 + REVERIFY_AFTER && file.misses.load(Ordering::Relaxed) != self.found.1;
-        if now >= self.valid_until || (may_be_reloaded && self.watch.verifications.lock().find(self.block).is_none()) {
+        if now >= self.valid_until || (may_be_reloaded && self.watch.verifications.lock().find(place).is_none()) {
             return None;
         }
-        file.transfer(self.at + part.start as u64..self.at + part.end as u64, transfer)
+        file.transfer(in_file(part.start)..in_file(end), transfer)
     }
 
     fn is_revoked(&self) -> bool {

@@ -15,8 +15,8 @@ use ottla_records::{BatchHeader, BatchSummary, gaps};
 /// The maximum time for which a verification is valid, and for which a deleted file stays open for the responses that
 /// use it.
 pub(super) const VALID_MAX: Duration = Duration::from_secs(60);
-/// The number of blocks in each of the two generations: 4 GB of batches in 3 MB.
-const GENERATION_BLOCKS: usize = 16 << 10;
+/// The maximum number of blocks in each of the two generations: 1 GB of unsorted batches of 16 KB, in about 9 MB.
+const GENERATION_BLOCKS: usize = 64 << 10;
 
 /// The result of verifying a block, and the time of the verification.
 #[derive(Clone, Copy)]
@@ -29,17 +29,20 @@ pub(super) struct BlockVerification {
 pub(super) struct BlockVerifications {
     /// The newer generation comes first.
     generations: [BTreeMap<(FileNumber, u64), BlockVerification>; 2],
-    newest: Option<Instant>,
+    /// The time of the first and of the newest verification in the newer generation.
+    times: Option<(Instant, Instant)>,
 }
 
 impl BlockVerifications {
     pub(super) fn add(&mut self, place: ValueLocation, verification: BlockVerification) {
-        if self.generations[0].len() >= GENERATION_BLOCKS {
-            self.generations.swap(0, 1);
-            self.generations[0].clear();
+        let at = verification.at;
+        let (mut first, newest) = self.times.unwrap_or((at, at));
+        if self.generations[0].len() >= GENERATION_BLOCKS || at >= first + VALID_MAX {
+            self.generations[1] = std::mem::take(&mut self.generations[0]);
+            first = at;
         }
         self.generations[0].insert((place.file, place.at), verification);
-        self.newest = self.newest.max(Some(verification.at));
+        self.times = Some((first, newest.max(at)));
     }
 
     pub(super) fn find(&self, place: ValueLocation) -> Option<BlockVerification> {
@@ -60,10 +63,10 @@ impl BlockVerifications {
 
     /// Frees the memory once all verifications have expired. Returns whether the cache is empty.
     pub(super) fn expire(&mut self, now: Instant) -> bool {
-        if self.newest.is_some_and(|newest| now >= newest + VALID_MAX) {
+        if self.times.is_some_and(|(_, newest)| now >= newest + VALID_MAX) {
             *self = BlockVerifications::default();
         }
-        self.newest.is_none()
+        self.times.is_none()
     }
 }
 

@@ -1,6 +1,8 @@
 //! Tests of range reads on real files: ranges hold the stored batches, reflect later changes, and never contain damaged
 //! bytes.
 
+mod unsorted;
+
 use std::os::unix::fs::FileExt;
 
 use bytes::Bytes;
@@ -34,8 +36,13 @@ fn bytes_of((summary, range): &SummarizedRange) -> Option<Vec<u8>> {
         VerifiedBatches::InBuffer(bytes) => return Some(bytes.to_vec()),
     };
     let mut bytes = vec![0; summary.bytes as usize];
-    let count = range.transfer(0..bytes.len(), &mut |file, at| file.read_at(&mut bytes, at))?;
-    assert_eq!(count.unwrap(), bytes.len());
+    let mut filled = 0;
+    while filled < bytes.len() {
+        // The parts end inside blocks, as the writes to a socket do.
+        let part = filled..bytes.len().min(filled + 25_000);
+        let count = range.transfer(part, &mut |file, at, count| file.read_at(&mut bytes[filled..][..count], at))?;
+        filled += count.ok().filter(|count| *count > 0).expect("bytes of the file");
+    }
     Some(bytes)
 }
 
@@ -162,22 +169,28 @@ async fn a_missing_page_revokes_the_verifications_that_its_reader_may_reload() {
     let file = std::fs::File::open(files.path(places[0].file)).unwrap();
     // Without read-ahead, each page is cached on its own, and can be evicted on its own.
     fadvise(&file, 0, None, Advice::Random).unwrap();
-    let revoked_by = |reader: &dyn Fn(&[SummarizedRange])| {
+    let revoked_by = |evicted: u64, reader: &dyn Fn(&[SummarizedRange])| {
         (0..places[8].at).step_by(BLOCK).for_each(|at| file.read_exact_at(&mut [0], at).unwrap());
         let offsets = 0..END;
         let read = RangeRead { log: LOG, offsets, bytes_max: places[6].at, at_least_one: true, valid_for: VALID_MAX };
         let ranges = fixture.engine.verified_ranges(&read).unwrap();
         assert!(ranges.len() >= 5 && ranges.iter().all(|range| bytes_of(range).is_some()));
-        let evicted = block_start(places[1].at + 10_000);
-        fadvise(&file, evicted, NonZeroU64::new(BLOCK as u64), Advice::DontNeed).unwrap();
+        fadvise(&file, block_start(evicted), NonZeroU64::new(BLOCK as u64), Advice::DontNeed).unwrap();
         reader(&ranges);
         let is_revoked = |index: &usize| files.watch().verifications.lock().find(places[*index]).is_none();
         (0..5).filter(is_revoked).collect::<Vec<_>>()
     };
-    assert_eq!(revoked_by(&|ranges| assert_eq!(bytes_of(&ranges[1]), None)), [0, 1, 2]);
-    let cached = files.open_for_sending(places[1].file).unwrap();
-    assert_eq!(revoked_by(&|_| cached.prefetch(places[1].at..places[1].end(), true)), [0, 1, 2, 3, 4]);
-    assert_eq!(revoked_by(&|_| cached.prefetch(places[1].at..places[1].end(), false)), [0, 1, 2]);
+    let cached = files.open_for_sending(places[1].file, true).unwrap();
+    let block = places[1].at..places[1].end();
+    let inside = block.start + 10_000;
+    let send = |ranges: &[SummarizedRange]| assert_eq!(bytes_of(&ranges[1]), None);
+    assert_eq!(revoked_by(inside, &send), [1]);
+    assert_eq!(revoked_by(block.start, &send), [0, 1]);
+    assert_eq!(revoked_by(inside, &|_| cached.prefetch(block.clone(), true)), [1, 2, 3, 4]);
+    assert_eq!(revoked_by(block.start, &|_| cached.prefetch(block.clone(), true)), [0, 1, 2, 3, 4]);
+    assert_eq!(revoked_by(inside, &|_| cached.prefetch(block.clone(), false)), [1]);
+    assert_eq!(revoked_by(block.start, &|_| cached.prefetch(block.clone(), false)), [0, 1]);
+    assert_eq!(revoked_by(block.end, &|_| cached.prefetch(block.clone(), false)), [1, 2]);
 }
 
 #[tokio::test]
@@ -185,19 +198,19 @@ async fn a_waiting_range_is_sent_only_while_its_block_counts_as_verified() {
     let Some(fixture) = Fixture::new().await else { return };
     let files = &fixture.engine.0.store.files;
     let block = fixture.place(0);
-    let file = files.open_for_sending(block.file).unwrap();
+    let file = files.open_for_sending(block.file, true).unwrap();
     fixture.check(0..END, |_| b'a');
     let now = files.env().now();
     let waiting = FileRange {
         file: Arc::downgrade(&file),
-        block,
-        at: block.at,
+        blocks: vec![RangeBlock { place: block, skipped: 0, start: 0 }],
+        is_zero_copy: true,
         valid_until: now + VALID_MAX,
         found: (now - REVERIFY_AFTER, file.misses.load(Ordering::Relaxed)),
         is_revoked: Arc::default(),
         watch: files.watch().clone(),
     };
-    let is_sent = || waiting.transfer(0..1, &mut |_, _| Ok(1)).is_some();
+    let is_sent = || waiting.transfer(0..1, &mut |_, _, _| Ok(1)).is_some();
     file.invalidate_range(block.end()..u64::MAX);
     assert!(is_sent());
     file.invalidate_range(block.end() - 1..u64::MAX);
