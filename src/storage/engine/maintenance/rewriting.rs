@@ -77,9 +77,6 @@ pub(super) async fn rewrite(
             is_complete = is_complete && rewrite.copy_range(work, ledger, ids, group, &lifetime).await?;
         }
     }
-    if is_complete {
-        rewrite.sources.finish();
-    }
     rewrite.output.finish(work, ledger).await
 }
 

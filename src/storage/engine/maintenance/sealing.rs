@@ -189,7 +189,7 @@ impl SealingWindow {
             }
         }
         // Frees the memory for the next window while the last file is being synced.
-        sources.finish();
+        drop(sources);
         output.finish(work, ledger).await?;
         job.complete(work);
         Ok(true)

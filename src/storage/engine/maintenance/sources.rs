@@ -1,7 +1,7 @@
 //! The files that storage maintenance copies batches from.
 //!
 //! Batches come from memory if they are held. Otherwise they are read through the page cache, because they are needed
-//! in a different order than they have in the file.
+//! in a different order than they have in the file. The pages stay cached, for the consumers that a copy yields to.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -53,11 +53,6 @@ impl CopySources {
         Ok(true)
     }
 
-    /// Ends a complete copy. The prefetched files stay cached, because they are deleted or become spares next.
-    pub(super) fn finish(mut self) {
-        self.files.retain(|number, _| !self.prefetched.contains(number));
-    }
-
     /// Reads the bytes at `place`, and returns whether `is_intact` accepts them. If it rejects them, they are read once
     /// more from disk.
     pub(super) fn read(
@@ -77,13 +72,6 @@ impl CopySources {
         }
         file.forget_cached().and_then(|()| file.read_exact(bytes, place.at)).map_err(failed)?;
         Ok((bytes, is_intact(bytes)))
-    }
-}
-
-impl Drop for CopySources {
-    fn drop(&mut self) {
-        // If this fails, the kernel drops the pages when it needs the memory.
-        self.files.values().for_each(|file| _ = file.forget_cached());
     }
 }
 
