@@ -61,14 +61,9 @@ pub(super) fn audit(
             report("this file could be overwritten, because the RocksDB index considers its file number unused".into());
         }
     }
-    wrong.extend(counted.into_keys().map(|file| {
-        (
-            file,
-            "the RocksDB index is inconsistent: this file holds indexed batches, but is missing from the list of data \
-             files"
-                .to_owned(),
-        )
-    }));
+    let unlisted = "the RocksDB index is inconsistent: this file holds indexed batches, but is missing from the list \
+                    of data files";
+    wrong.extend(counted.into_keys().map(|file| (file, unlisted.to_owned())));
     audit_unsealed(view, &mut wrong)?;
     Ok(wrong)
 }

@@ -98,6 +98,13 @@ pub(super) struct Sealing {
     pub is_converted: bool,
 }
 
+impl Default for Sealing {
+    /// The progress in a directory of storage format 1.
+    fn default() -> Sealing {
+        Sealing::first(false)
+    }
+}
+
 impl Sealing {
     pub(super) fn first(is_converted: bool) -> Sealing {
         Sealing { next_file: SEALED + 1, is_converted }
@@ -111,7 +118,7 @@ impl Sealing {
     /// Reads the stored row. If there is none, the directory uses storage format 1.
     pub(super) fn read(view: &dyn RowView) -> Result<Sealing, StorageFailure> {
         match view.value(Family::Blocks, &Key::of(&[&[SEALING_ROW]]))?.as_deref() {
-            None => Ok(Sealing::first(false)),
+            None => Ok(Sealing::default()),
             Some(&[VERSION, converted, a, b, c, d]) => {
                 Ok(Sealing { next_file: u32::from_be_bytes([a, b, c, d]), is_converted: converted == 1 })
             }

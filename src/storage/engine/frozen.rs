@@ -26,7 +26,9 @@ use super::row_changes::{self, RowChange};
 use super::rows::{KeyAndValue, RowView, RowVisitor};
 use super::sealed_file::verify_sealed_file;
 use super::small_store::collect_rows;
-use super::value_format::{self, FileNumber, Position, SEALED, VALUES, VALUES_DIR, ValueLocation, path_of};
+use super::value_format::{
+    self, FileNumber, MALFORMED_POSITION, Position, SEALED, VALUES, VALUES_DIR, ValueLocation, path_of,
+};
 use super::windowed_file::WindowedFile;
 use super::write::StorageFailure;
 use super::{audit, catalog, rocks_files};
@@ -51,10 +53,7 @@ impl Overlay {
         }
         let mut from = from.to_vec();
         let mut to = to.to_vec();
-        let inside: Vec<Vec<u8>> = self.changes.range(from.clone()..to.clone()).map(|(key, _)| key.clone()).collect();
-        for key in inside {
-            self.changes.remove(&key);
-        }
+        self.changes.extract_if(from.clone()..to.clone(), |_, _| true).for_each(drop);
         let touching = self.deleted.range(..=to.clone()).rev().take_while(|(_, end)| **end >= from);
         let touching: Vec<Vec<u8>> = touching.map(|(start, _)| start.clone()).collect();
         for start in touching {
@@ -130,16 +129,9 @@ impl ReadOnlyEngine {
         let (open, damaged, groups) = Default::default();
         let mut frozen =
             ReadOnlyEngine { folder: folder.to_owned(), rows: db, open, damaged, groups, position: None, overlays };
-        let row = frozen.value(Family::State, &keys::position())?;
-        if let Some(row) = row {
+        if let Some(row) = frozen.value(Family::State, &keys::position())? {
             frozen.position = Position::decode(&row);
-            if frozen.position.is_none() {
-                findings.push(Finding::damage(
-                    &rows,
-                    None,
-                    "the RocksDB index is damaged: its recovery checkpoint is malformed",
-                ));
-            }
+            findings.extend(frozen.position.is_none().then(|| Finding::damage(&rows, None, MALFORMED_POSITION)));
         }
         frozen.read_groups(thorough, findings, read_bytes).map_err(|e| StorageFailure(format!("value log: {e}")))?;
         if thorough && let Err(failure) = frozen.check_blocks(findings, read_bytes) {
@@ -176,16 +168,13 @@ impl ReadOnlyEngine {
 
     fn file(&self, number: FileNumber) -> io::Result<Arc<dyn DiskFile>> {
         let mut open = self.open.lock();
-        match open.as_ref().filter(|(open, _)| *open == number) {
-            Some((_, file)) => Ok(file.clone()),
-            None => {
-                let path = path_of(&self.folder, number);
-                let is_damaged = self.damaged.contains(&path);
-                let file =
-                    if is_damaged { WindowedFile::on_device(&path) } else { KernelDisk.open(&path, OpenMode::Cached) };
-                Ok(open.insert((number, file?)).1.clone())
-            }
+        if let Some((_, file)) = open.as_ref().filter(|(open, _)| *open == number) {
+            return Ok(file.clone());
         }
+        let path = path_of(&self.folder, number);
+        let is_damaged = self.damaged.contains(&path);
+        let file = if is_damaged { WindowedFile::on_device(&path) } else { KernelDisk.open(&path, OpenMode::Cached) };
+        Ok(open.insert((number, file?)).1.clone())
     }
 
     fn read_groups(&mut self, thorough: bool, findings: &mut Vec<Finding>, read_bytes: &AtomicU64) -> io::Result<()> {
@@ -332,34 +321,21 @@ impl RowView for ReadOnlyEngine {
         }
         let mut options = within(range);
         options.fill_cache(false);
-        let mut rows = self.rows.raw_iterator_cf_opt(family_of(&self.rows, family)?, options);
-        rows.seek_to_first();
-        let bounds = (Bound::Included(from), Bound::Excluded(to));
-        let mut changes = overlay.changes.range::<[u8], _>(bounds).peekable();
-        loop {
-            let held = rows.item();
-            let change = changes.peek().map(|(key, value)| (key.as_slice(), value.as_deref()));
-            let (row, next_held, next_change) = match (held, change) {
-                (None, None) => break,
-                (Some((key, value)), other) if other.is_none_or(|(changed, _)| key < changed) => {
-                    ((!overlay.is_deleted(key)).then_some(Row { key, value }), true, false)
-                }
-                (held, Some((key, value))) => {
-                    (value.map(|value| Row { key, value }), held.is_some_and(|(old, _)| old == key), true)
-                }
-                (Some(_), None) => unreachable!("the first arm takes every row that no change precedes"),
-            };
-            if row.is_some_and(|row| !visit(row.key, row.value)) {
-                return Ok(());
-            }
-            if next_held {
-                rows.next();
-            }
-            if next_change {
-                changes.next();
-            }
-        }
-        rows.status().map_err(failed("scan"))
+        let rows = self.rows.raw_iterator_cf_opt(family_of(&self.rows, family)?, options);
+        let mut changes = overlay.changes.range::<[u8], _>((Bound::Included(from), Bound::Excluded(to))).peekable();
+        let mut is_wanted = true;
+        let mut offer = |key: &[u8], value: Option<&[u8]>| {
+            is_wanted = is_wanted && value.is_none_or(|value| visit(key, value));
+            is_wanted
+        };
+        let mut merge = |key: &[u8], value: &[u8]| {
+            let mut due = std::iter::from_fn(|| changes.next_if(|(changed, _)| changed.as_slice() <= key));
+            let is_current = !overlay.changes.contains_key(key) && !overlay.is_deleted(key);
+            due.all(|(key, value)| offer(key, value.as_deref())) && offer(key, is_current.then_some(value))
+        };
+        visit_all(rows, &mut merge).map_err(failed("scan"))?;
+        changes.all(|(key, value)| offer(key, value.as_deref()));
+        Ok(())
     }
 
     fn value(&self, family: Family, key: &Key) -> Result<Option<Vec<u8>>, StorageFailure> {
@@ -373,16 +349,13 @@ impl RowView for ReadOnlyEngine {
 }
 
 fn apply(overlays: &mut BTreeMap<Family, Overlay>, changes: &[RowChange<'_>]) {
-    let mut of = |family: Family, change: &dyn Fn(&mut Overlay)| change(overlays.entry(family).or_default());
     for change in changes {
+        let (RowChange::Put(family, ..) | RowChange::Delete(family, _) | RowChange::DeleteRange(family, ..)) = *change;
+        let overlay = overlays.entry(family).or_default();
         match *change {
-            RowChange::Put(family, key, value) => {
-                of(family, &|overlay| drop(overlay.changes.insert(key.to_vec(), Some(value.to_vec()))));
-            }
-            RowChange::Delete(family, key) => {
-                of(family, &|overlay| drop(overlay.changes.insert(key.to_vec(), None)));
-            }
-            RowChange::DeleteRange(family, from, to) => of(family, &|overlay| overlay.delete_range(from, to)),
+            RowChange::Put(_, key, value) => _ = overlay.changes.insert(key.to_vec(), Some(value.to_vec())),
+            RowChange::Delete(_, key) => _ = overlay.changes.insert(key.to_vec(), None),
+            RowChange::DeleteRange(_, from, to) => overlay.delete_range(from, to),
         }
     }
 }

@@ -15,6 +15,10 @@ use ottla_base::ids::WallMillis;
 
 /// The maximum number of blocks in one plan.
 const BLOCKS_MAX: usize = 1024;
+/// The rows that a pass over the unsealed batches reads in one step.
+const STEP_ROWS: usize = 8192;
+
+type BatchRows = Vec<(BatchId, BatchRow)>;
 
 /// One batch with its own row, or the live part of a block.
 #[derive(Clone, Debug)]
@@ -174,6 +178,17 @@ pub(super) fn locate_all(view: &dyn RowView, mut ids: Range<BatchId>) -> Result<
         ids.start = end;
     }
     Ok(all)
+}
+
+/// Returns the first rows of unsealed batches in `ids`, and advances `ids.start` past them.
+pub(super) fn next_batch_rows(view: &dyn RowView, ids: &mut Range<BatchId>) -> Result<BatchRows, StorageFailure> {
+    let mut rows = Vec::new();
+    visit_decoded(view, Family::Batches, (key_of(ids.start), key_of(ids.end)), BatchRow::decode, |row| {
+        rows.push(row);
+        rows.len() < STEP_ROWS
+    })?;
+    ids.start = rows.get(STEP_ROWS - 1).map_or(ids.end, |(id, _)| id + 1);
+    Ok(rows)
 }
 
 /// A start position from which a plan reaches the last batch in `ids` after only a few others; `None` if the range

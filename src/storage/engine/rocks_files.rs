@@ -77,18 +77,9 @@ struct WalDefect {
 impl WalDefect {
     fn finding(&self, path: &Path) -> Finding {
         let at = Some(self.at as u64);
-        if self.torn {
-            return Finding::note(
-                path,
-                at,
-                "the last entry in this RocksDB file is incomplete, which is normal after a crash",
-            );
-        }
-        Finding::damage(
-            path,
-            at,
-            "an entry in this RocksDB file is corrupt: recovery would discard it and all later entries",
-        )
+        let torn = "the last entry in this RocksDB file is incomplete, which is normal after a crash";
+        let corrupt = "an entry in this RocksDB file is corrupt: recovery would discard it and all later entries";
+        if self.torn { Finding::note(path, at, torn) } else { Finding::damage(path, at, corrupt) }
     }
 }
 
@@ -121,32 +112,26 @@ fn log(bytes: &[u8]) -> Option<WalDefect> {
 
 /// The length of the valid record at the start of `bytes`.
 fn record(bytes: &[u8]) -> Option<usize> {
-    let header = bytes.get(..HEADER_BYTES)?;
-    let length = usize::from(u16::from_le_bytes([header[4], header[5]]));
-    let end = header_bytes(header[6]) + length;
-    (header[6] != 0 && is_intact(bytes.get(..end)?)).then_some(end)
+    let record = bytes.get(..claimed_bytes(bytes)?)?;
+    // The checksum covers the type byte and everything after it.
+    let covered = &record[HEADER_BYTES - 1..];
+    (covered[0] != 0 && stored_checksum(record) == crc32c::crc32c(covered)).then_some(record.len())
 }
 
-fn header_bytes(kind: u8) -> usize {
-    if RECYCLED.contains(&kind) { RECYCLED_HEADER_BYTES } else { HEADER_BYTES }
+/// The length of the record at the start of `bytes` according to its header; `None` if the header is incomplete.
+fn claimed_bytes(bytes: &[u8]) -> Option<usize> {
+    let [.., low, high, kind] = *bytes.first_chunk::<HEADER_BYTES>()?;
+    let header_bytes = if RECYCLED.contains(&kind) { RECYCLED_HEADER_BYTES } else { HEADER_BYTES };
+    Some(header_bytes + usize::from(u16::from_le_bytes([low, high])))
 }
 
-/// True if the checksum of a complete record is valid. The checksum covers the type byte and everything after it.
-fn is_intact(record: &[u8]) -> bool {
-    let stored = u32::from_le_bytes([record[0], record[1], record[2], record[3]]);
-    let unmasked = stored.wrapping_sub(MASK_DELTA).rotate_left(15);
-    unmasked == crc32c::crc32c(&record[HEADER_BYTES - 1..])
+fn stored_checksum(record: &[u8]) -> u32 {
+    u32::from_le_bytes([record[0], record[1], record[2], record[3]]).wrapping_sub(MASK_DELTA).rotate_left(15)
 }
 
 /// A record cut off by the end of the file is torn, unless another length or type would make its checksum match.
 fn is_torn(rest: &[u8], is_last_block: bool) -> bool {
-    if !is_last_block {
-        return false;
-    }
-    let Some(header) = rest.get(..HEADER_BYTES) else { return true };
-    let length = usize::from(u16::from_le_bytes([header[4], header[5]]));
-    let ends_early = header_bytes(header[6]) + length > rest.len();
-    ends_early && !was_complete(rest, length)
+    is_last_block && claimed_bytes(rest).is_none_or(|claimed| claimed > rest.len() && !was_complete(rest))
 }
 
 /// True if the record at `at` is the last of the log and contains a sector of zeros. A power failure causes that when
@@ -161,11 +146,7 @@ fn is_partly_written(bytes: &[u8], at: usize) -> bool {
         if next != at && sound.is_some() && START_RECORD_TYPES.contains(&rest[HEADER_BYTES - 1]) {
             return false;
         }
-        let claimed = || {
-            rest.get(4..HEADER_BYTES)
-                .map(|header| header_bytes(header[2]) + usize::from(u16::from_le_bytes([header[0], header[1]])))
-        };
-        let length = sound.or_else(claimed).filter(|length| *length <= rest.len());
+        let length = claimed_bytes(rest).filter(|length| *length <= rest.len());
         let end = length.map_or(block_end, |length| next + length);
         if sound.is_none() {
             let first = next.next_multiple_of(SECTOR_BYTES).min(end);
@@ -176,9 +157,9 @@ fn is_partly_written(bytes: &[u8], at: usize) -> bool {
     has_hole
 }
 
-fn was_complete(rest: &[u8], length: usize) -> bool {
-    let stored = u32::from_le_bytes([rest[0], rest[1], rest[2], rest[3]]);
-    let stored = stored.wrapping_sub(MASK_DELTA).rotate_left(15);
+fn was_complete(rest: &[u8]) -> bool {
+    let stored = stored_checksum(rest);
+    let length = usize::from(u16::from_le_bytes([rest[4], rest[5]]));
     let mut sum = 0;
     let of_another_length = rest[HEADER_BYTES - 1..].iter().any(|byte| {
         sum = crc32c::crc32c_append(sum, &[*byte]);

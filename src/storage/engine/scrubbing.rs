@@ -12,21 +12,20 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::batch_rows::{BatchRow, ID_END, key_of};
+use super::batch_rows::ID_END;
 use super::catalog::{self, FileRow};
 use super::direct;
 use super::disk::ignore_not_found;
 use super::groups::StoredFile;
 use super::inspection::is_intact_block;
 use super::io_budget::IoClass;
-use super::rows::visit_decoded;
+use super::plan::next_batch_rows;
 use super::sealed_file::verify_sealed_file;
 use super::store::Store;
 use super::value_format::{self, FileNumber, SEALED, VALUES, directory_of};
 use super::windowed_file::WindowedFile;
 use super::write::{StorageFailure, io_failure};
 use super::write_queue::WriteQueue;
-use crate::keys::Family;
 use ottla_base::pacing::time_at_rate;
 use ottla_base::sabotage::{self, RepairSabotage};
 
@@ -38,8 +37,7 @@ const FILES_PER_RESCAN: usize = 8;
 /// it.
 const INDEX_INTERVAL: Duration = Duration::from_secs(6 * 3600);
 const INDEX_TIME_DIVISOR: u32 = 10;
-/// The number of unsealed rows that are read between two pauses, and the bytes that are charged for each row.
-const STEP_ROWS: usize = 8192;
+/// The bytes that are charged for reading the row of an unsealed batch.
 const ROW_BYTES: u64 = 48;
 
 /// The progress of the scrubber in one data directory.
@@ -121,11 +119,10 @@ fn value_files(pace: &ScrubThrottle) -> Result<Vec<FileNumber>, StorageFailure> 
     if last > 0 && is_missing(last) && values.end().file == last {
         report(&pace.store, last, "the file is missing");
     }
-    let mut from = Some(0);
-    while let Some(start) = from.take() {
-        let mut count = 0;
-        let keys = (key_of(start), key_of(ID_END));
-        visit_decoded(&*pace.store.view()?, Family::Batches, keys, BatchRow::decode, |(id, row)| {
+    let mut ids = 0..ID_END;
+    while !ids.is_empty() {
+        let rows = next_batch_rows(&*pace.store.view()?, &mut ids)?;
+        for (_, row) in &rows {
             match row.place() {
                 Some(place) if is_missing(place.file) => report(&pace.store, place.file, "the file is missing"),
                 Some(place) if row.frame().is_none() && row.bytes() < ottla_records::HEADER_BYTES as u64 => {
@@ -133,11 +130,8 @@ fn value_files(pace: &ScrubThrottle) -> Result<Vec<FileNumber>, StorageFailure> 
                 }
                 _ => {}
             }
-            count += 1;
-            from = (count == STEP_ROWS).then_some(id + 1);
-            from.is_none()
-        })?;
-        pace.wait(count as u64 * ROW_BYTES).map_err(io_failure("scrub"))?;
+        }
+        pace.wait(rows.len() as u64 * ROW_BYTES).map_err(io_failure("scrub"))?;
     }
     listed.retain(|file| *file <= last);
     listed.reverse();

@@ -30,10 +30,9 @@ fn check_files(folder: &Path) -> Result<(), StorageFailure> {
     let mut has_rows = false;
     for entry in entries {
         let entry = entry.map_err(unreadable)?;
-        let name = entry.file_name();
+        let name = entry.file_name().to_string_lossy().into_owned();
         let bytes = entry.metadata().map_err(unreadable)?.len();
         has_current |= name == "CURRENT";
-        let name = name.to_string_lossy();
         has_rows |= name.ends_with(".sst") || (name.ends_with(".log") && bytes > 0);
     }
     if has_rows && !has_current {

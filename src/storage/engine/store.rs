@@ -35,7 +35,7 @@ use super::row_changes::{self, RowChange};
 use super::rows::{RowStore, RowView};
 use super::scheduler::IoScheduler;
 use super::tail_reads::TailReads;
-use super::value_format::{FILE_HEADER_BYTES, Position, SEALED_DIR, VALUES_DIR};
+use super::value_format::{FILE_HEADER_BYTES, MALFORMED_POSITION, Position, SEALED_DIR, VALUES_DIR};
 use super::values::{NewGroup, ValueLog, ValueLogLocation};
 use super::write::{StorageFailure, Write, io_failure};
 use crate::keys::{self, Family};
@@ -136,7 +136,7 @@ impl Store {
         options: &EngineOptions,
     ) -> Result<Store, StorageFailure> {
         let StorageBackend { disk, rows, folder, has_threads } = medium;
-        let malformed = || StorageFailure("the RocksDB index is damaged: its recovery checkpoint is malformed".into());
+        let malformed = || StorageFailure(MALFORMED_POSITION.into());
         let flushed = rows.view().value(Family::State, &keys::position())?;
         let from = flushed.map(|row| Position::decode(&row).ok_or_else(malformed)).transpose()?;
         let mut unflushed = 0;

@@ -53,6 +53,8 @@ pub(super) const PADDED: u8 = 4;
 /// No group is ever larger; a greater length in a header means corruption.
 pub(super) const GROUP_BYTES_MAX: u64 = 1 << 31;
 
+pub(super) const MALFORMED_POSITION: &str = "the RocksDB index is damaged: its recovery checkpoint is malformed";
+
 /// The location of a value or a block in a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct ValueLocation {

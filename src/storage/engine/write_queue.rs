@@ -70,12 +70,9 @@ impl WriteQueue {
         queue.wanted = None;
         let mut group = Vec::with_capacity(queue.writes.len().min(256));
         let mut bytes = 0;
-        while let Some(write) = queue.writes.front() {
-            if !group.is_empty() && bytes + write.bytes > bytes_max {
-                break;
-            }
+        while let Some(write) = queue.writes.pop_front_if(|next| group.is_empty() || bytes + next.bytes <= bytes_max) {
             bytes += write.bytes;
-            group.extend(queue.writes.pop_front());
+            group.push(write);
         }
         group
     }

@@ -124,7 +124,8 @@ impl WriterThreads {
                 false => (usual / IN_FLIGHT_MAX).clamp(SPACING_MIN, 2 * SPACING_MIN),
             });
             let parts = if is_staggered { IN_FLIGHT_MAX as usize } else { 1 };
-            let spacing = || spacing.map(|spacing| self.time_to_next(spacing, last_taken));
+            let since_last = || last_taken.map_or(Duration::MAX, |last| self.env.now() - last);
+            let spacing = || spacing.map(|spacing| spacing.saturating_sub(since_last()));
             let Some(mut writes) = self.write_queue.next_commit_blocking(&mut taking.delay, spacing, parts) else {
                 return;
             };
@@ -164,11 +165,6 @@ impl WriterThreads {
         let mut times = Vec::from(self.finished.lock().times.clone());
         times.sort_unstable();
         times.get(times.len() / 2).copied().unwrap_or_default()
-    }
-
-    /// How long the next commit waits to begin `spacing` after the last one.
-    fn time_to_next(&self, spacing: Duration, last_taken: Option<Instant>) -> Duration {
-        last_taken.map_or(Duration::ZERO, |last| spacing.saturating_sub(self.env.now() - last))
     }
 
     fn retry<T>(&self, attempt: impl FnMut() -> Result<T, Failure>) -> Result<T, StorageFailure> {

@@ -44,6 +44,7 @@ pub(super) async fn apply_tombstones(
         work.commit(ledger, edits).await?;
         work.end_step().await?;
     }
+    ledger.has_applied_tombstones |= any;
     Ok(any)
 }
 

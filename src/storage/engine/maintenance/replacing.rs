@@ -27,12 +27,10 @@ pub(super) struct ReplaceableFiles {
     pub due: Vec<FileNumber>,
 }
 
-/// Advances the replacement of every damaged file. `has_applied_tombstones` means that batches were deleted or replaced
-/// since the last call.
+/// Advances the replacement of every damaged file.
 pub(super) async fn replace_damaged(
     work: &mut MaintenanceContext<'_>,
     ledger: &mut CatalogCache,
-    has_applied_tombstones: bool,
 ) -> Result<ReplaceableFiles, StorageFailure> {
     let damage = work.store.files.damage();
     let mut replaceable = ReplaceableFiles::default();
@@ -44,7 +42,7 @@ pub(super) async fn replace_damaged(
                 located += 1;
                 locate(work, ledger, file).await?
             }
-            Some(batches) if has_applied_tombstones => still_damaged_ranges(work, file, batches)?,
+            Some(batches) if ledger.has_applied_tombstones => still_damaged_ranges(work, file, batches)?,
             Some(batches) => batches,
         };
         let is_free = batches.is_empty();
@@ -68,6 +66,7 @@ pub(super) async fn replace_damaged(
             Some(_) => {}
         }
     }
+    ledger.has_applied_tombstones = false;
     Ok(replaceable)
 }
 

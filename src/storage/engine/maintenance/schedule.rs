@@ -120,12 +120,11 @@ impl MaintenanceSchedule {
         self.adapt_to_load(work, ledger)?;
         // On a full disk, no range tombstone can be applied until this has freed some space.
         delete_dead_files(work, ledger).await?;
-        if apply_tombstones(work, ledger).await? {
-            self.sealing.is_suspect = true;
-            ledger.has_applied_tombstones = true;
-        }
+        self.sealing.is_suspect |= apply_tombstones(work, ledger).await?;
         delete_dead_files(work, ledger).await?;
-        self.replace_damaged(work, ledger).await?;
+        let replaceable = replace_damaged(work, ledger).await?;
+        replaceable.due.iter().for_each(|file| _ = self.postponed.remove(file));
+        replaceable.unsealed.into_iter().for_each(|last| self.sealing.expedite(last, work.env.now()));
         if let Some(purge) = &mut self.purge
             && purge.advance(work, ledger).await?
         {
@@ -160,19 +159,6 @@ impl MaintenanceSchedule {
         work.class = class;
         rewrite(work, ledger, files).await?;
         delete_dead_files(work, ledger).await.map(|()| true)
-    }
-
-    /// Plans the sealing or the rewrite of the damaged files that no longer hold a damaged live batch.
-    async fn replace_damaged(
-        &mut self,
-        work: &mut MaintenanceContext<'_>,
-        ledger: &mut CatalogCache,
-    ) -> Result<(), StorageFailure> {
-        let replaceable = replace_damaged(work, ledger, ledger.has_applied_tombstones).await?;
-        ledger.has_applied_tombstones = false;
-        replaceable.due.iter().for_each(|file| _ = self.postponed.remove(file));
-        replaceable.unsealed.into_iter().for_each(|last| self.sealing.expedite(last, work.env.now()));
-        Ok(())
     }
 
     /// Replenishes the allowance, and keeps as many spare files as are needed until more files are sealed.

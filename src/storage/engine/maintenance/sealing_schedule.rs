@@ -204,10 +204,7 @@ impl SealingSchedule {
         }
         let files = work.store.values.unsealed();
         let Some((last, closed)) = files.split_last() else { return Ok(false) };
-        if apply_tombstones(work, ledger).await? {
-            self.is_suspect = true;
-            ledger.has_applied_tombstones = true;
-        }
+        self.is_suspect |= apply_tombstones(work, ledger).await?;
         let needs_oldest = trigger != SealingTrigger::Closed && !is_last_wanted;
         let needed_end = match seals_rows {
             true => IN_ROWS,

@@ -4,17 +4,15 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::work::MaintenanceContext;
-use crate::engine::batch_rows::{BatchId, BatchRow, ID_END, key_of, log_of_id};
+use crate::engine::batch_rows::{BatchId, BatchRow, ID_END, log_of_id};
 use crate::engine::block_rows::visit_blocks;
-use crate::engine::rows::{RowView, visit_decoded};
+use crate::engine::plan::next_batch_rows;
 use crate::engine::value_format::{FileNumber, Position};
 use crate::engine::write::StorageFailure;
-use crate::keys::{Family, LogNumber};
+use crate::keys::LogNumber;
 
 /// A pseudo file number for batches that are stored inline in their rows, as small batches are in storage format 1.
 pub(super) const IN_ROWS: FileNumber = 0;
-/// Rows that are read in one step.
-const STEP_ROWS: usize = 8192;
 /// A survey keeps at most one share per this many bytes that may be sorted at once. Later files wait for the next
 /// survey.
 const BYTES_PER_SHARE: u64 = 1024;
@@ -60,24 +58,13 @@ pub(super) fn file_of(row: &BatchRow) -> FileNumber {
     row.place().map_or(IN_ROWS, |place| place.file)
 }
 
-/// Returns the first rows in `ids`, and advances `ids.start` past them.
-fn next_rows(view: &dyn RowView, ids: &mut Range<BatchId>) -> Result<Vec<(BatchId, BatchRow)>, StorageFailure> {
-    let mut rows = Vec::new();
-    visit_decoded(view, Family::Batches, (key_of(ids.start), key_of(ids.end)), BatchRow::decode, |row| {
-        rows.push(row);
-        rows.len() < STEP_ROWS
-    })?;
-    ids.start = rows.get(STEP_ROWS - 1).map_or(ids.end, |(id, _)| id + 1);
-    Ok(rows)
-}
-
 /// Surveys the batches that were written before `end`. Shares are listed for closed files only.
 pub(super) async fn survey(work: &mut MaintenanceContext<'_>, end: Position) -> Result<UnsealedSurvey, StorageFailure> {
     let mut found = UnsealedSurvey { shares_end: end.file, ..UnsealedSurvey::default() };
     let mut ids = 0..ID_END;
     let mut count = 0;
     while !ids.is_empty() {
-        let rows = next_rows(&*work.store.view()?, &mut ids)?;
+        let rows = next_batch_rows(&*work.store.view()?, &mut ids)?;
         work.record_rows(rows.len());
         for (id, row) in rows {
             let file = file_of(&row);
@@ -137,7 +124,7 @@ impl SealableRows {
             return Ok(None);
         }
         let view = work.store.view()?;
-        let rows = next_rows(&*view, &mut self.ids)?;
+        let rows = next_batch_rows(&*view, &mut self.ids)?;
         work.record_rows(rows.len());
         // `next_block` caches the start of the first block after the previous batch.
         let mut found = Vec::with_capacity(rows.len());

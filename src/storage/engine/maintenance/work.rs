@@ -31,6 +31,7 @@ const SMALL_RUN_DIVISOR: u64 = 4096;
 const SMALL_FILE_DIVISOR: u64 = 64;
 
 /// The part of the catalog that is kept in memory.
+#[derive(Default)]
 pub(super) struct CatalogCache {
     pub sealing: Sealing,
     /// The files that hold deleted batches.
@@ -91,19 +92,7 @@ impl CatalogCache {
     /// Reads the rows of the files, and finds the value files that are not sealed.
     pub(super) fn load(work: &MaintenanceContext<'_>) -> Result<CatalogCache, StorageFailure> {
         let view = work.store.view()?;
-        let sealing = *work.store.first_sealing.lock();
-        let mut ledger = CatalogCache {
-            sealing,
-            garbage: BTreeMap::new(),
-            stored_bytes: 0,
-            unsorted: BTreeMap::new(),
-            fragments: BTreeMap::new(),
-            has_new_fragments: false,
-            changed_tiers: BTreeSet::new(),
-            has_applied_tombstones: false,
-            unreadable: BTreeSet::new(),
-            spares_wanted: 0,
-        };
+        let mut ledger = CatalogCache { sealing: *work.store.first_sealing.lock(), ..CatalogCache::default() };
         let mut rows = BTreeMap::new();
         catalog::visit_files(&*view, |file, row| {
             ledger.stored_bytes += row.stored;
