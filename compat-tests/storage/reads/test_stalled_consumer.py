@@ -95,3 +95,34 @@ def test_stalled_during(work: Path, change: Callable[[ReadsCluster], None], link
         assert not (change is erasure and has_erased), "the consumer received the erased record"
         link.close()
         until("the deleted files are closed", site.deleted_open_files, lambda names: not names, limit_s=30)
+
+
+@pytest.mark.parametrize("io", ["direct", "buffered"])
+def test_queued_small_batches_survive_the_reuse_of_their_file(work: Path, io: str) -> None:
+    """The file of small batches is reused although they were sent, so the socket must hold a copy of them."""
+    with ReadsCluster(work, {**FROM_FILES, "ottla.direct.io": str(io == "direct").lower()}) as site:
+        site.create("events")
+        site.create("other", partitions=OTHER_PARTITIONS)
+        reuse(site, 1)
+        client = RawClient(site.connect())
+        batches = [batch_of(16_000) for _ in range(20)]
+        filler = batch_of(30_000)
+        for batch in batches:
+            produce(client, "events", batch)
+        # The newest batches of the value log would be sent from memory.
+        for partition in range(OTHER_PARTITIONS):
+            produce(client, "other", filler, partition)
+        link = site.connect()
+        link.sendall(fetch_request("events"))
+        size = response_size(link)
+        (path,) = site.holders("values", batches[-1][100:])
+        with path.open("rb") as file:
+            def is_overwritten() -> bool:
+                reuse(site, 1)
+                file.seek(0)
+                contents = file.read()
+                return len(contents) > MIB and batches[-1][100:] not in contents
+
+            until("the file is overwritten", is_overwritten)
+        received = receive(link, size)
+        assert all(batch[16:] in received for batch in batches)

@@ -26,7 +26,7 @@ const STEP_BYTES_MAX: u64 = 4 << 20;
 pub(super) const READ_AHEAD_BYTES: u64 = 2 << 20;
 /// The maximum number of separate reads in one step. A fetch ends after a step that reaches this limit, or after
 /// `FETCH_TIME_MAX`.
-const STEP_READS_MAX: usize = 128;
+pub(super) const STEP_READS_MAX: usize = 128;
 const FETCH_TIME_MAX: Duration = Duration::from_millis(100);
 /// In a value file, a block smaller than this is read like an unsealed batch.
 const SORTED_BYTES_MIN: u32 = 64 << 10;
@@ -106,14 +106,11 @@ impl BatchRead<'_, '_> {
                 let Some(bytes) = bytes else {
                     // The file was deleted after the row was read, so the row must have changed. If it has not, the
                     // file is lost.
-                    if let Some(place) =
-                        std::mem::replace(&mut missing, located.place()).filter(|p| missing == Some(*p))
-                    {
+                    let earlier = std::mem::replace(&mut missing, located.place());
+                    if let Some(place) = earlier.filter(|place| missing == Some(*place)) {
                         self.store.files.damage().report(place.file, &"the file is missing");
-                        return Err(StorageFailure(format!(
-                            "{} is missing",
-                            self.store.files.path(place.file).display()
-                        )));
+                        let path = self.store.files.path(place.file);
+                        return Err(StorageFailure(format!("{} is missing", path.display())));
                     }
                     self.ids.start = located.ids().start;
                     break;
@@ -223,6 +220,6 @@ impl BatchRead<'_, '_> {
 }
 
 /// True for a block that is likely to be followed on disk by more data of the same log.
-fn is_sorted(located: &BatchSource) -> bool {
+pub(super) fn is_sorted(located: &BatchSource) -> bool {
     matches!(located, BatchSource::Block(it) if it.place.file & SEALED != 0 || it.place.length >= SORTED_BYTES_MIN)
 }

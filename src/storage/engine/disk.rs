@@ -116,14 +116,9 @@ impl DiskFile for File {
         while filled < buffer.len() {
             match self.read_at(&mut buffer[filled..], at + filled as u64) {
                 Ok(0) => break,
-                Ok(count) => {
-                    filled += count;
-                    // Only the end of the file causes such a short read, and direct I/O could not continue from an
-                    // unaligned position.
-                    if !(at + filled as u64).is_multiple_of(BLOCK as u64) {
-                        break;
-                    }
-                }
+                // Only the end of the file causes such a short read, and direct I/O could not continue from there.
+                Ok(count) if !(at + (filled + count) as u64).is_multiple_of(BLOCK as u64) => return Ok(filled + count),
+                Ok(count) => filled += count,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
             }

@@ -24,7 +24,7 @@ use super::scheduler::IoScheduler;
 use super::value_format::{
     self, COMPLETE, FileNumber, SEALED, SPARE, TEMP_SUFFIX, VALUES, directory_of, path_in, path_of,
 };
-use super::verifications::VALID_MAX;
+use super::verifications::{BlockVerifications, VALID_MAX};
 use super::volume::shrink_in_steps;
 use super::watched_file::{ReadWatch, WatchedFile};
 use ottla_base::env::Env;
@@ -68,11 +68,12 @@ impl DataFiles {
         scheduler: IoScheduler,
         inherited: FileNumber,
     ) -> DataFiles {
+        let sorting_bytes = ottla_base::memory::sorting_bytes(&scheduler.env.memory().shares());
         let watch = Arc::new(ReadWatch {
             pending: IoWatchdog::new(&scheduler.env),
             damage: DamagedFiles::new(folder),
             scheduler: Arc::new(scheduler),
-            verifications: Mutex::default(),
+            verifications: Mutex::new(BlockVerifications::new(sorting_bytes)),
             senders: Arc::default(),
         });
         let open = Mutex::new(OpenFiles { inherited, ..OpenFiles::default() });
@@ -293,7 +294,7 @@ impl DataFiles {
     /// Forces every block to be verified again before it is sent, even by responses that already reference a range of
     /// it.
     pub(super) fn clear_verifications(&self) {
-        *self.watch.verifications.lock() = Default::default();
+        self.watch.verifications.lock().clear();
         self.open.lock().files.values().for_each(|(file, _)| _ = file.misses.fetch_add(1, Ordering::Relaxed));
     }
 }

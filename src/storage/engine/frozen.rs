@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -267,15 +267,9 @@ impl ReadOnlyEngine {
         let ValueLocation { file, at, length } = block.place;
         let batches = self.read(Batch::Placed(file, at, length)).ok().and_then(|bytes| block.batches(&bytes));
         let batches = batches.unwrap_or_else(|| vec![(block.ids.start, 0..0)]).into_iter();
-        let place = |range: std::ops::Range<usize>| ValueLocation {
-            file,
-            at: at + range.start as u64,
-            length: range.len() as u32,
-        };
-        batches
-            .filter(|(id, _)| block.ids.contains(id))
-            .map(|(id, range)| (id, BatchRow::At(place(range), None)))
-            .collect()
+        let place = |part: Range<usize>| ValueLocation { file, at: at + part.start as u64, length: part.len() as u32 };
+        let live = batches.filter(|(id, _)| block.ids.contains(id));
+        live.map(|(id, part)| (id, BatchRow::At(place(part), None))).collect()
     }
 
     /// The bytes of a batch. The error says why they cannot be read.

@@ -187,13 +187,8 @@ impl MemoryDisk {
 
     /// The name and the bytes of every file.
     pub fn files(&self) -> Vec<(PathBuf, Vec<u8>)> {
-        let state = self.0.lock();
-        state
-            .visible
-            .names
-            .iter()
-            .map(|(path, inode)| (path.clone(), state.visible.bytes_of(*inode).to_vec()))
-            .collect()
+        let visible = &self.0.lock().visible;
+        visible.names.iter().map(|(path, inode)| (path.clone(), visible.bytes_of(*inode).to_vec())).collect()
     }
 
     /// Simulates a power failure: of the changes that are not yet synced, only the first `kept` survive.

@@ -14,10 +14,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::batch_reads::READ_AHEAD_BYTES;
+use super::batch_reads::{READ_AHEAD_BYTES, STEP_READS_MAX, is_sorted};
 use super::batch_rows::{BatchFrame, BatchRow, id_in};
 use super::blocks::{BLOCK_BYTES_MAX, SealedBlock};
 use super::cached_file::CachedFile;
+use super::direct::HUGE_PAGE_BYTES;
 use super::plan::{self, BatchSource, PlanLimits, ReadPlan};
 use super::reads;
 use super::store::Store;
@@ -32,8 +33,8 @@ use ottla_records::{BatchHeader, BatchSummary, checksum, gaps, layout};
 
 /// If blocks are smaller than this on average, a response would need too much memory to list them.
 const BLOCK_BYTES_MIN: u64 = 8 << 10;
-/// If they are smaller than this, they are copied when they are sent. That costs little more than sending each from its
-/// file, and the file can still become a spare.
+/// Smaller blocks, and all blocks of a read with a smaller average, are copied when they are sent. That costs little
+/// more than sending each from its file, and the file can still become a spare.
 const ZERO_COPY_BYTES_MIN: u64 = 32 << 10;
 /// A range that has waited longer than this is read again if its verification may have been invalidated in the
 /// meantime.
@@ -91,13 +92,14 @@ impl RangeRead {
         if self.bytes_max < 4 * ZERO_COPY_BYTES_MIN || store.files.reading().is_stalled() {
             return None;
         }
-        let (blocks, count, bytes) = self.locate(store)?;
-        let is_zero_copy = bytes >= count as u64 * ZERO_COPY_BYTES_MIN;
+        let (blocks, count, is_large) = self.locate(store)?;
         let places: Vec<_> = blocks.iter().map(|block| block.place).collect();
-        let files: Vec<_> =
-            places[..count].iter().map_while(|place| store.files.open_for_sending(place.file, is_zero_copy)).collect();
+        let is_zero_copy = |place: &ValueLocation| is_large && !is_small(place);
+        let open = |place: &ValueLocation| store.files.open_for_sending(place.file, is_zero_copy(place));
+        let files: Vec<_> = places[..count].iter().map_while(open).collect();
         let next = &places[count..count + self.count_fitting(&blocks[count..])];
-        if files.len() == count
+        if is_large
+            && files.len() == count
             && let Some(read) = store.direct_reads.read(&store.files, &places[..count], next)
         {
             let verify = |(block, bytes): (_, Bytes)| {
@@ -120,7 +122,8 @@ impl RangeRead {
             let Some((skipped, BlockVerification { summary, at: verified })) = found else { break };
             let part = RangeBlock { place: block.place, skipped: skipped as u32, start: 0 };
             let valid_until = verified + self.valid_for.min(VALID_MAX);
-            if let Some((before, range)) = ranges.last_mut()
+            let is_zero_copy = is_zero_copy(&block.place);
+            if let Some((before, range)) = ranges.last_mut().filter(|(_, range)| !range.is_zero_copy && !is_zero_copy)
                 && (range.blocks[0].place.file, before.leader_epoch) == (block.place.file, summary.leader_epoch)
                 && u64::from(before.bytes) + u64::from(summary.bytes) <= BLOCK_BYTES_MAX
             {
@@ -145,23 +148,30 @@ impl RangeRead {
         is_enough.then(|| ranges.collect())
     }
 
-    /// Returns the blocks starting at the first offset, and the number and size of those that belong to this read. The
-    /// others are read ahead.
-    fn locate(&self, store: &Store) -> Option<(Vec<SealedBlock>, usize, u64)> {
-        let planned = self.plan(store)?;
-        let is_complete = planned.end == id_in(self.log, self.offsets.end as u64);
-        let as_block = |source| match source {
-            BatchSource::Block(block) => Some(block),
+    /// Returns the blocks starting at the first offset, how many of them belong to this read, and whether those are
+    /// large on average. The others are read ahead.
+    fn locate(&self, store: &Store) -> Option<(Vec<SealedBlock>, usize, bool)> {
+        let ReadPlan { located, end } = self.plan(store)?;
+        let as_block = |source: &BatchSource| match *source {
+            BatchSource::Block(ref block) => Some(block.clone()),
+            // The next commit evicts the last pages of the value log, which would invalidate a whole response.
+            BatchSource::Batch(_, BatchRow::At(place, _)) if is_small(&place) && is_being_written(store, place) => None,
             BatchSource::Batch(id, BatchRow::At(place, Some(frame))) => Some(SealedBlock::of(id, place, frame)),
             BatchSource::Batch(..) => None,
         };
-        let mut blocks: Vec<_> = planned.located.into_iter().map_while(as_block).collect();
+        let mut blocks: Vec<_> = located.iter().map_while(as_block).collect();
+        let is_complete = blocks.len() == located.len() && end == id_in(self.log, self.offsets.end as u64);
         let count = self.count_fitting(&blocks).max(1);
         let bytes: u64 = blocks.get(..count)?.iter().map(|block| u64::from(block.place.length)).sum();
         // A response that ends before a small batch must still be worth its round trip.
         let is_short = count == blocks.len() && !is_complete && bytes < (self.bytes_max / 2).min(READ_AHEAD_BYTES);
-        blocks.truncate(count + count.max((READ_AHEAD_BYTES / BLOCK_BYTES_MAX) as usize));
-        (bytes >= count as u64 * BLOCK_BYTES_MIN && !is_short).then_some((blocks, count, bytes))
+        (bytes >= count as u64 * BLOCK_BYTES_MIN && !is_short).then_some(())?;
+        let is_large = bytes >= count as u64 * ZERO_COPY_BYTES_MIN;
+        // Each small block may take a disk operation of its own.
+        let count = if is_large { count } else { count.min(STEP_READS_MAX) };
+        let ahead = located[count..].iter().take_while(|next| is_large || is_sorted(next)).count();
+        blocks.truncate(count + ahead.min(count.max((READ_AHEAD_BYTES / BLOCK_BYTES_MAX) as usize)));
+        Some((blocks, count, is_large))
     }
 
     fn count_fitting(&self, blocks: &[SealedBlock]) -> usize {
@@ -269,6 +279,16 @@ impl RangeRead {
             || (header.next_offset() > self.offsets.start && !gaps::is_sparse(header));
         has_records && (self.at_least_one || header.size_bytes() as u64 <= self.bytes_max)
     }
+}
+
+fn is_small(place: &ValueLocation) -> bool {
+    u64::from(place.length) < ZERO_COPY_BYTES_MIN
+}
+
+/// True if `place` may share a folio of the page cache with the next commit of an active producer.
+fn is_being_written(store: &Store, place: ValueLocation) -> bool {
+    let end = store.values.end();
+    place.file == end.file && place.end() + HUGE_PAGE_BYTES as u64 > end.at && store.files.scheduler().has_producers()
 }
 
 impl VerifiedRange for FileRange {

@@ -66,11 +66,8 @@ fn options_of(family: Family, cache: &Cache) -> Result<Options, StorageFailure> 
     let unmarked = format!("bottommost_file_compaction_delay={}", u32::MAX);
     let mut options = Options::default().get_options_from_string(unmarked).map_err(failed("options"))?;
     options.set_write_buffer_size(MEMTABLE_BYTES);
-    options.set_compression_type(if family == Family::Batches {
-        DBCompressionType::None
-    } else {
-        DBCompressionType::Lz4
-    });
+    let compression = if family == Family::Batches { DBCompressionType::None } else { DBCompressionType::Lz4 };
+    options.set_compression_type(compression);
     options.set_block_based_table_factory(&small_tables(cache));
     if family == Family::State {
         return Ok(options);
@@ -137,13 +134,8 @@ impl RocksRows {
         let families = FAMILIES.into_iter().map(describe).collect::<Result<Vec<_>, StorageFailure>>()?;
         rocks_files::check_openable(folder)?;
         let rows = DB::open_cf_descriptors(&settings, folder, families).map_err(failed("open"))?;
-        Ok(RocksRows {
-            rows,
-            settings,
-            damage: OnceLock::new(),
-            io_errors: AtomicU64::new(0),
-            is_stopped: false.into(),
-        })
+        let (damage, io_errors, is_stopped) = Default::default();
+        Ok(RocksRows { rows, settings, damage, io_errors, is_stopped })
     }
 
     /// Records an error that indicates damage or a failing disk.

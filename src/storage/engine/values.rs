@@ -470,9 +470,8 @@ impl ValueLog {
                 self.forget(number);
             } else if !self.unsealed.lock().contains_key(&number) {
                 let bytes = self.disk.open(&path_in(&self.folder, number, VALUES), OpenMode::Cached)?.length()?;
-                self.unsealed
-                    .lock()
-                    .insert(number, UnsealedFile { number, bytes, values_bytes: None, begun, before: 0 });
+                let file = UnsealedFile { number, bytes, values_bytes: None, begun, before: 0 };
+                self.unsealed.lock().insert(number, file);
             }
         }
         Ok(())
@@ -516,15 +515,9 @@ fn replay(
     let Some((_, salt)) = file.header else {
         // The last file may have been created and never written.
         let is_empty = last.is_some() && begin == 0 && file.is_zero_from(0)?;
-        return if is_empty {
-            Ok(0)
-        } else {
-            damaged(
-                ": this is not the header expected for a value file (a data file that stores records). The file is \
-                 damaged or was written by a newer version of Ottla"
-                    .into(),
-            )
-        };
+        let what = ": this is not the header expected for a value file (a data file that stores records). The file is \
+                    damaged or was written by a newer version of Ottla";
+        return if is_empty { Ok(0) } else { damaged(what.into()) };
     };
     let at = file.visit_valid_groups(salt, begin.max(FILE_HEADER_BYTES as u64)..u64::MAX, apply)?;
     if at == begin {

@@ -15,8 +15,11 @@ use ottla_records::{BatchHeader, BatchSummary, gaps};
 /// The maximum time for which a verification is valid, and for which a deleted file stays open for the responses that
 /// use it.
 pub(super) const VALID_MAX: Duration = Duration::from_secs(60);
-/// The maximum number of blocks in each of the two generations: 1 GB of unsorted batches of 16 KB, in about 9 MB.
-const GENERATION_BLOCKS: usize = 64 << 10;
+/// Each of the two generations holds one block per this many bytes of the memory for sorting, within these limits. A
+/// block takes about 150 bytes, and the maximum covers 1 GB of unsorted batches of 16 KB.
+const SORTING_BYTES_PER_BLOCK: usize = 3 << 10;
+const BLOCKS_MIN: usize = 16 << 10;
+const BLOCKS_MAX: usize = 64 << 10;
 
 /// The result of verifying a block, and the time of the verification.
 #[derive(Clone, Copy)]
@@ -27,6 +30,7 @@ pub(super) struct BlockVerification {
 
 #[derive(Default)]
 pub(super) struct BlockVerifications {
+    generation_blocks: usize,
     /// The newer generation comes first.
     generations: [BTreeMap<(FileNumber, u64), BlockVerification>; 2],
     /// The time of the first and of the newest verification in the newer generation.
@@ -34,10 +38,19 @@ pub(super) struct BlockVerifications {
 }
 
 impl BlockVerifications {
+    pub(super) fn new(sorting_bytes: usize) -> BlockVerifications {
+        let generation_blocks = (sorting_bytes / SORTING_BYTES_PER_BLOCK).clamp(BLOCKS_MIN, BLOCKS_MAX);
+        BlockVerifications { generation_blocks, ..BlockVerifications::default() }
+    }
+
+    pub(super) fn clear(&mut self) {
+        (self.generations, self.times) = Default::default();
+    }
+
     pub(super) fn add(&mut self, place: ValueLocation, verification: BlockVerification) {
         let at = verification.at;
         let (mut first, newest) = self.times.unwrap_or((at, at));
-        if self.generations[0].len() >= GENERATION_BLOCKS || at >= first + VALID_MAX {
+        if self.generations[0].len() >= self.generation_blocks || at >= first + VALID_MAX {
             self.generations[1] = std::mem::take(&mut self.generations[0]);
             first = at;
         }
@@ -64,7 +77,7 @@ impl BlockVerifications {
     /// Frees the memory once all verifications have expired. Returns whether the cache is empty.
     pub(super) fn expire(&mut self, now: Instant) -> bool {
         if self.times.is_some_and(|(_, newest)| now >= newest + VALID_MAX) {
-            *self = BlockVerifications::default();
+            self.clear();
         }
         self.times.is_none()
     }

@@ -69,19 +69,13 @@ struct WriterThreads {
 /// Starts the writer thread for a real disk.
 pub(super) fn start_thread(env: &Env, write_queue: Arc<WriteQueue>, store: Arc<Store>) -> std::io::Result<()> {
     let (taking, finished, turn_passed) = Default::default();
-    let threads = Arc::new(WriterThreads {
-        env: env.clone(),
-        write_queue: write_queue.clone(),
-        store,
-        taking,
-        finished,
-        turn_passed,
-    });
+    let threads = Arc::new(WriterThreads { env: env.clone(), write_queue, store, taking, finished, turn_passed });
     env.thread("ottla-lane", move || {
         threads.run_supervised();
         let others = threads.taking.lock().others.take();
         // Nothing is ever sent, so this only waits for the channel to close.
         let _ = others.map(|others| others.recv());
+        let write_queue = threads.write_queue.clone();
         finish(&write_queue, &threads.store);
         // The store is dropped first: once the end is signalled, the directory may be opened again.
         drop(threads);

@@ -18,12 +18,10 @@ use crate::engine::write::StorageFailure;
 /// Bytes of a file that are read into the page cache in one step.
 const PREFETCH_BYTES: usize = 1 << 20;
 
-type SourceHandles = BTreeMap<FileNumber, Arc<WatchedFile>>;
-
 #[derive(Default)]
 pub(super) struct CopySources {
     pub held: BTreeMap<FileNumber, HeldFile>,
-    files: SourceHandles,
+    files: BTreeMap<FileNumber, Arc<WatchedFile>>,
     /// The files that were prefetched, so that reading them does not reach the disk.
     prefetched: BTreeSet<FileNumber>,
     bytes: Vec<u8>,
@@ -39,7 +37,7 @@ impl CopySources {
         is_abandoned: &(dyn Fn(&MaintenanceContext<'_>) -> bool + Sync),
     ) -> Result<bool, StorageFailure> {
         // Errors are ignored, because only the batches have to be readable.
-        let Ok((length, file)) = open(&mut self.files, work, number).and_then(|file| Ok((file.length()?, file))) else {
+        let Ok((length, file)) = self.open(work, number).and_then(|file| Ok((file.length()?, file))) else {
             return Ok(true);
         };
         for at in (0..length).step_by(PREFETCH_BYTES) {
@@ -63,22 +61,23 @@ impl CopySources {
     ) -> Result<(&[u8], bool), StorageFailure> {
         let failed = |error| StorageFailure(format!("{}: {error}", work.store.files.path(place.file).display()));
         let class = if self.prefetched.contains(&place.file) { IoClass::Immediate } else { work.class };
-        let file = open(&mut self.files, work, place.file).map_err(failed)?;
+        let file = self.open(work, place.file).map_err(failed)?;
         self.bytes.resize(self.bytes.len().max(place.length as usize), 0);
         let bytes = &mut self.bytes[..place.length as usize];
         class.run(|| file.read_exact(bytes, place.at)).map_err(failed)?;
         if is_intact(bytes) {
             return Ok((bytes, true));
         }
+        work.store.files.clear_verifications();
         file.forget_cached().and_then(|()| file.read_exact(bytes, place.at)).map_err(failed)?;
         Ok((bytes, is_intact(bytes)))
     }
-}
 
-fn open(files: &mut SourceHandles, work: &MaintenanceContext<'_>, number: FileNumber) -> io::Result<Arc<WatchedFile>> {
-    if let Some(file) = files.get(&number) {
-        return Ok(file.clone());
+    fn open(&mut self, work: &MaintenanceContext<'_>, number: FileNumber) -> io::Result<Arc<WatchedFile>> {
+        if let Some(file) = self.files.get(&number) {
+            return Ok(file.clone());
+        }
+        let file = Arc::new(work.store.files.open_watched(number, OpenMode::Cached)?);
+        Ok(self.files.entry(number).or_insert(file).clone())
     }
-    let file = Arc::new(work.store.files.open_watched(number, OpenMode::Cached)?);
-    Ok(files.entry(number).or_insert(file).clone())
 }

@@ -4,7 +4,7 @@ use super::*;
 use crate::engine::value_format::SEALED;
 
 const LOGS: LogNumber = 5;
-const UNSORTED_END: Offset = 100;
+const UNSORTED_END: Offset = 200;
 /// The first offset of the second leader epoch, and the first offset in the second value file.
 const SECOND_EPOCH: Offset = 21;
 const SECOND_FILE: Offset = 43;
@@ -19,7 +19,7 @@ fn stored(log: LogNumber, offset: Offset) -> Bytes {
 async fn unsorted(is_sealed: bool) -> Option<Fixture> {
     ottla_base::system::cached_pages(&tempfile::tempfile().unwrap(), 0)?;
     let folder = tempfile::tempdir().unwrap();
-    let options = EngineOptions { value_file_bytes_max: 8 * MIB, ..EngineOptions::default() };
+    let options = EngineOptions { value_file_bytes_max: 16 * MIB, ..EngineOptions::default() };
     let engine = Engine::open(&Env::real(), folder.path(), &options).unwrap();
     for offset in 0..UNSORTED_END {
         if offset == SECOND_FILE {
@@ -63,7 +63,7 @@ async fn small_blocks_share_a_range_within_one_file_and_one_epoch() {
                 assert!(bytes_of(range).unwrap() == batches.concat(), "{offsets:?}");
                 assert!(offsets.start >= SECOND_EPOCH || offsets.end <= SECOND_EPOCH, "{offsets:?}");
             }
-            assert!(next >= UNSORTED_END.min(start + 60), "{start}..{next}");
+            assert!(next >= start + 60, "{start}..{next}");
         }
     }
 }
@@ -88,4 +88,27 @@ async fn a_file_with_small_blocks_becomes_a_spare_only_after_its_ranges_are_drop
         assert_eq!(fixture.engine.0.store.files.remove(file, true).unwrap(), is_dropped);
         assert!(ranges.iter().all(|range| bytes_of(range).is_some()));
     }
+}
+
+#[tokio::test]
+async fn a_read_of_uncached_small_blocks_is_limited_and_fills_the_page_cache() {
+    let Some(fixture) = unsorted(true).await else { return };
+    let files = &fixture.engine.0.store.files;
+    files.list().unwrap().into_iter().for_each(|file| files.open_direct(file).unwrap().forget_cached().unwrap());
+    for (end, expected) in [(3, 3), (UNSORTED_END, STEP_READS_MAX as Offset)] {
+        let read =
+            RangeRead { log: LOG, offsets: 0..end, bytes_max: 50 * MIB, at_least_one: true, valid_for: VALID_MAX };
+        let ranges = fixture.engine.verified_ranges(&read).unwrap();
+        assert!(ranges.iter().all(|range| !in_file(range).is_zero_copy()));
+        assert_eq!(ranges.last().unwrap().0.next_offset, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_newest_small_batches_become_ranges_only_without_producers() {
+    let Some(fixture) = unsorted(false).await else { return };
+    let newest = UNSORTED_END - 10..UNSORTED_END;
+    assert!(fixture.read(newest.clone(), VALID_MAX).is_empty());
+    tokio::time::advance(Duration::from_secs(1)).await;
+    assert_eq!(fixture.read(newest, VALID_MAX).last().unwrap().0.next_offset, UNSORTED_END);
 }
