@@ -435,7 +435,8 @@ impl Fetch {
     fn read_ranges(&self, round: &mut FetchRound, partition: &Arc<Partition>, request: &ReadRequest) -> Option<Read> {
         // A replica stores whatever it receives, so it gets exactly the bytes that were verified.
         let valid_for = round.deadline.and(self.streamed).filter(|_| self.params.isolation != Isolation::LogEnd)?;
-        let (read, ranges) = partition.read_ranges(request, valid_for)?;
+        let is_memory_low = round.memory.as_ref()?.available_bytes() < request.bytes_max.min(BUFFERED_BYTES_MIN);
+        let (read, ranges) = partition.read_ranges(request, valid_for, is_memory_low)?;
         round.deferred.insert(round.reads.len(), DeferredBatches::of_ranges(partition, ranges));
         Some(read)
     }

@@ -223,11 +223,16 @@ impl Partition {
 
     /// Finds batches that are on disk as ranges of files. `None` if they have to be read with
     /// [`Partition::read_blocking`]. Blocking.
-    pub(crate) fn read_ranges(&self, ask: &ReadRequest, valid_for: Duration) -> Option<(Read, Vec<SummarizedRange>)> {
+    pub(crate) fn read_ranges(
+        &self,
+        ask: &ReadRequest,
+        valid_for: Duration,
+        is_memory_low: bool,
+    ) -> Option<(Read, Vec<SummarizedRange>)> {
         let local_start = self.local_start_if_tiered();
         let (PlannedRead::OnDisk(read, work), hidden) = self.plan_read(ask).ok()? else { return None };
         let found = (hidden.is_empty() || hidden.end() <= ask.from)
-            .then(|| read_verified(&work, valid_for, read.aborted.is_some()))?
+            .then(|| read_verified(&work, valid_for, read.aborted.is_some(), is_memory_low))?
             .filter(|found| hidden.is_empty() || hidden.end() <= found.ranges[0].0.base_offset)?;
         // If the offset was deleted from the local disk in the meantime, the read may have skipped it.
         let has_left = self.local_start_if_tiered() > local_start.max(ask.from);

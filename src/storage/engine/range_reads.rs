@@ -63,6 +63,8 @@ pub(crate) struct RangeRead {
     pub at_least_one: bool,
     /// How long a verification is valid (`ottla.read.verification.ms`).
     pub valid_for: Duration,
+    /// The response cannot hold the batches. If it can, small ones are cheaper to read into it than to read twice.
+    pub is_memory_low: bool,
 }
 
 /// Verified batches in one file. The weak reference keeps the file open, even after its deletion, until
@@ -165,13 +167,17 @@ impl RangeRead {
         let bytes: u64 = blocks.get(..count)?.iter().map(|block| u64::from(block.place.length)).sum();
         // A response that ends before a small batch must still be worth its round trip.
         let is_short = count == blocks.len() && !is_complete && bytes < (self.bytes_max / 2).min(READ_AHEAD_BYTES);
-        (bytes >= count as u64 * BLOCK_BYTES_MIN && !is_short).then_some(())?;
+        (bytes >= count as u64 * self.block_bytes_min() && !is_short).then_some(())?;
         let is_large = bytes >= count as u64 * ZERO_COPY_BYTES_MIN;
         // Each small block may take a disk operation of its own.
         let count = if is_large { count } else { count.min(STEP_READS_MAX) };
         let ahead = located[count..].iter().take_while(|next| is_large || is_sorted(next)).count();
         blocks.truncate(count + ahead.min(count.max((READ_AHEAD_BYTES / BLOCK_BYTES_MAX) as usize)));
         Some((blocks, count, is_large))
+    }
+
+    fn block_bytes_min(&self) -> u64 {
+        if self.is_memory_low { BLOCK_BYTES_MIN } else { ZERO_COPY_BYTES_MIN }
     }
 
     fn count_fitting(&self, blocks: &[SealedBlock]) -> usize {
@@ -190,7 +196,7 @@ impl RangeRead {
         let generation = known.generation;
         drop(known);
         let limits = PlanLimits {
-            row_bytes_min: BLOCK_BYTES_MIN,
+            row_bytes_min: self.block_bytes_min(),
             block_bytes: self.bytes_max + 5 * READ_AHEAD_BYTES,
             ..PlanLimits::of(self.bytes_max)
         };

@@ -104,7 +104,12 @@ pub struct VerifiedRead {
 
 /// Finds the first batches of `read` as ranges of files. `None` if they have to be read with [`ColdRead::run`], which
 /// also reports any failure. Blocking.
-pub fn read_verified(read: &ColdRead, valid_for: Duration, lists_aborted: bool) -> Option<VerifiedRead> {
+pub fn read_verified(
+    read: &ColdRead,
+    valid_for: Duration,
+    lists_aborted: bool,
+    is_memory_low: bool,
+) -> Option<VerifiedRead> {
     let engine = &read.home.engine;
     if valid_for.is_zero() || engine.log_keys().generation(read.id.topic).is_some() {
         return None;
@@ -115,6 +120,7 @@ pub fn read_verified(read: &ColdRead, valid_for: Duration, lists_aborted: bool) 
         bytes_max: read.bytes_max as u64,
         at_least_one: read.at_least_one,
         valid_for,
+        is_memory_low,
     })?;
     let has_right_epoch = |(summary, _): &&SummarizedRange| {
         read.epochs.epoch_of(summary.next_offset - 1).is_none_or(|epoch| epoch == summary.leader_epoch)

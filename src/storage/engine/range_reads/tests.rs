@@ -30,6 +30,10 @@ fn batch(offset: Offset, fill: u8) -> Bytes {
     ottla_records::stamp(batch.build(), offset, 0, Timestamps::Keep)
 }
 
+fn read_of(offsets: Range<Offset>) -> RangeRead {
+    RangeRead { log: LOG, offsets, bytes_max: MIB, at_least_one: true, valid_for: VALID_MAX, is_memory_low: true }
+}
+
 fn bytes_of((summary, range): &SummarizedRange) -> Option<Vec<u8>> {
     let range = match range {
         VerifiedBatches::InFile(range) => range,
@@ -67,7 +71,7 @@ impl Fixture {
     }
 
     fn read(&self, offsets: Range<Offset>, valid_for: Duration) -> Vec<SummarizedRange> {
-        let read = RangeRead { log: LOG, offsets, bytes_max: MIB, at_least_one: true, valid_for };
+        let read = RangeRead { valid_for, ..read_of(offsets) };
         self.engine.verified_ranges(&read).unwrap_or_default()
     }
 
@@ -83,9 +87,7 @@ impl Fixture {
 
     /// The place of the block that has `offset`.
     fn place(&self, offset: Offset) -> ValueLocation {
-        let offsets = offset..END;
-        let read = RangeRead { log: LOG, offsets, bytes_max: MIB, at_least_one: true, valid_for: VALID_MAX };
-        read.locate(&self.engine.0.store).unwrap().0[0].place
+        read_of(offset..END).locate(&self.engine.0.store).unwrap().0[0].place
     }
 
     /// Evicts the file of the short run. False on a file system that keeps its files in memory.
@@ -171,8 +173,7 @@ async fn a_missing_page_revokes_the_verifications_that_its_reader_may_reload() {
     fadvise(&file, 0, None, Advice::Random).unwrap();
     let revoked_by = |evicted: u64, reader: &dyn Fn(&[SummarizedRange])| {
         (0..places[8].at).step_by(BLOCK).for_each(|at| file.read_exact_at(&mut [0], at).unwrap());
-        let offsets = 0..END;
-        let read = RangeRead { log: LOG, offsets, bytes_max: places[6].at, at_least_one: true, valid_for: VALID_MAX };
+        let read = RangeRead { bytes_max: places[6].at, ..read_of(0..END) };
         let ranges = fixture.engine.verified_ranges(&read).unwrap();
         assert!(ranges.len() >= 5 && ranges.iter().all(|range| bytes_of(range).is_some()));
         fadvise(&file, block_start(evicted), NonZeroU64::new(BLOCK as u64), Advice::DontNeed).unwrap();

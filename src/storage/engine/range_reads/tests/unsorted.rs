@@ -96,8 +96,7 @@ async fn a_read_of_uncached_small_blocks_is_limited_and_fills_the_page_cache() {
     let files = &fixture.engine.0.store.files;
     files.list().unwrap().into_iter().for_each(|file| files.open_direct(file).unwrap().forget_cached().unwrap());
     for (end, expected) in [(3, 3), (UNSORTED_END, STEP_READS_MAX as Offset)] {
-        let read =
-            RangeRead { log: LOG, offsets: 0..end, bytes_max: 50 * MIB, at_least_one: true, valid_for: VALID_MAX };
+        let read = RangeRead { bytes_max: 50 * MIB, ..read_of(0..end) };
         let ranges = fixture.engine.verified_ranges(&read).unwrap();
         assert!(ranges.iter().all(|range| !in_file(range).is_zero_copy()));
         assert_eq!(ranges.last().unwrap().0.next_offset, expected);
@@ -111,4 +110,13 @@ async fn the_newest_small_batches_become_ranges_only_without_producers() {
     assert!(fixture.read(newest.clone(), VALID_MAX).is_empty());
     tokio::time::advance(Duration::from_secs(1)).await;
     assert_eq!(fixture.read(newest, VALID_MAX).last().unwrap().0.next_offset, UNSORTED_END);
+}
+
+#[tokio::test]
+async fn small_blocks_are_left_to_a_response_that_can_hold_them() {
+    for is_sealed in [false, true] {
+        let Some(fixture) = unsorted(is_sealed).await else { return };
+        let read = |is_memory_low| fixture.engine.verified_ranges(&RangeRead { is_memory_low, ..read_of(0..END) });
+        assert_eq!([false, true].map(|is_memory_low| read(is_memory_low).is_some()), [false, true]);
+    }
 }
