@@ -1,6 +1,8 @@
 """A consumer that stalls in mid-response gets the right bytes or a closed connection, whatever happens to the file."""
 
+import os
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -8,14 +10,19 @@ from reads_kit import (FROM_FILES, MIB, ReadsCluster, batch_of, discard_response
                        receive, response_size)
 
 from harness import admin_requests
+from harness.operated import ENCRYPTED
 from harness.raw_client import RawClient
 from harness.waiting import until
 
 COUNT, RECORD_BYTES, OTHER_PARTITIONS = 60, 100_000, 100
 # This record lies 5 MB into the response, far beyond the socket's buffers.
 ERASED = 50
+# A socket takes this much although its client reads nothing.
+QUEUED_BYTES = 128 << 10
 RECLAIMS = {"log.retention.check.interval.ms": "200", "log.cleaner.backoff.ms": "200",
             "ottla.reclaim.delay.max.ms": "1000"}
+# A shorter delay closes the value files while they are too small to become spares.
+REUSES = {"ottla.seal.delay.ms": "30000"}
 
 
 def delete_records(site: ReadsCluster) -> None:
@@ -41,18 +48,38 @@ def erasure(site: ReadsCluster) -> None:
     assert site.deleted_open_files() == []
 
 
-def reuse(site: ReadsCluster, files: int = 3) -> None:
-    """Writes until there are `files` new value files. Under this load, sealed ones are kept and overwritten."""
-    client, batch, seen = RawClient(site.connect()), batch_of(30_000), set[Path]()
+def write_until(site: ReadsCluster, what: str, holds: Callable[[], bool]) -> None:
+    """Writes a load under which sorted value files are kept as spares, and overwritten."""
+    client = RawClient(site.connect())
+    batch = batch_of(30_000)
 
     def write() -> bool:
-        # A file with few partitions would stay in place, and one on a saturated disk would not become a spare.
+        # A file with few partitions would stay in place.
         for partition in range(OTHER_PARTITIONS):
             produce(client, "other", batch, partition)
-        seen.update((site.entry.data / "records" / "values").glob("*.values"))
-        return len(seen) > files
+        return holds()
 
-    until("several new value files", write)
+    until(what, write)
+
+
+def value_files(site: ReadsCluster) -> dict[int, bool]:
+    """The number of each value file, and whether it overwrites a spare."""
+    files = {}
+    for path in (site.entry.data / "records" / "values").glob("*.values"):
+        with suppress(FileNotFoundError), path.open("rb", buffering=0) as file:
+            files[int(path.stem)] = file.read(4) == b"OVR3"
+    return files
+
+
+def leave_first_file(site: ReadsCluster) -> None:
+    """The first value file never becomes a spare."""
+    write_until(site, "a second value file", lambda: max(value_files(site)) > 1)
+
+
+def reuse(site: ReadsCluster) -> None:
+    """Writes until the active value file could have been overwritten, and a later one was."""
+    first = max(value_files(site)) + 3
+    write_until(site, "a reused file", lambda: any(it and number >= first for number, it in value_files(site).items()))
 
 
 # `queued`: the socket has taken the whole response, so only the kernel still refers to the file's pages.
@@ -60,14 +87,13 @@ def reuse(site: ReadsCluster, files: int = 3) -> None:
 @pytest.mark.parametrize("link_kind", ["plain", "tls", "queued"])
 @pytest.mark.parametrize("change", [delete_records, delete_topic, compaction, erasure, reuse])
 def test_stalled_during(work: Path, change: Callable[[ReadsCluster], None], link_kind: str, io: str) -> None:
-    settings = {**FROM_FILES, **({} if change is reuse else RECLAIMS), "ottla.direct.io": str(io == "direct").lower()}
-    folder, size = "values" if change is reuse else "sealed", MIB // 2 if link_kind == "queued" else 8 * MIB
+    settings = {**FROM_FILES, **(REUSES if change is reuse else RECLAIMS), "ottla.direct.io": str(io == "direct").lower()}
+    folder, size = "values" if change is reuse else "sealed", QUEUED_BYTES if link_kind == "queued" else 8 * MIB
     with ReadsCluster(work, settings) as site:
         site.create("events")
         site.create("other", partitions=OTHER_PARTITIONS)
         if change is reuse:
-            # The first value file never becomes a spare.
-            reuse(site, 1)
+            leave_first_file(site)
         values = site.fill("events", COUNT, RECORD_BYTES)
         if change is not reuse:
             site.seal(values[-1])
@@ -98,31 +124,36 @@ def test_stalled_during(work: Path, change: Callable[[ReadsCluster], None], link
 
 
 @pytest.mark.parametrize("io", ["direct", "buffered"])
-def test_queued_small_batches_survive_the_reuse_of_their_file(work: Path, io: str) -> None:
+def test_queued_small_batches_survive_reuse(work: Path, io: str) -> None:
     """The file of small batches is reused although they were sent, so the socket must hold a copy of them."""
-    with ReadsCluster(work, {**FROM_FILES, "ottla.direct.io": str(io == "direct").lower()}) as site:
+    with ReadsCluster(work, {**FROM_FILES, **REUSES, "ottla.direct.io": str(io == "direct").lower()}) as site:
         site.create("events")
         site.create("other", partitions=OTHER_PARTITIONS)
-        reuse(site, 1)
+        site.create("encrypted", ENCRYPTED)
+        # These responses take the memory, so that later ones refer to their files.
+        site.fill("encrypted", 1, 900_000)
+        stalled = [site.connect(narrow=True) for _ in range(100)]
+        for link in stalled:
+            link.sendall(fetch_request("encrypted"))
+            assert response_size(link) > 900_000
+        leave_first_file(site)
         client = RawClient(site.connect())
-        batches = [batch_of(16_000) for _ in range(20)]
-        filler = batch_of(30_000)
+        batches = [batch_of(16_000) for _ in range(QUEUED_BYTES // 16_384)]
         for batch in batches:
             produce(client, "events", batch)
-        # The newest batches of the value log would be sent from memory.
-        for partition in range(OTHER_PARTITIONS):
-            produce(client, "other", filler, partition)
+        # The newest batches of the value log would be read into memory.
+        write_until(site, "more batches", lambda: True)
         link = site.connect()
         link.sendall(fetch_request("events"))
         size = response_size(link)
         (path,) = site.holders("values", batches[-1][100:])
-        with path.open("rb") as file:
-            def is_overwritten() -> bool:
-                reuse(site, 1)
-                file.seek(0)
-                contents = file.read()
-                return len(contents) > MIB and batches[-1][100:] not in contents
+        with path.open("rb", buffering=0) as file:
+            at = file.read().index(batches[-1][100:])
 
-            until("the file is overwritten", is_overwritten)
+            def is_overwritten() -> bool:
+                found = os.pread(file.fileno(), 64, at)
+                return len(found) == 64 and found != batches[-1][100:164]
+
+            write_until(site, "the file is overwritten", is_overwritten)
         received = receive(link, size)
         assert all(batch[16:] in received for batch in batches)
