@@ -87,8 +87,10 @@ def reuse(site: ReadsCluster) -> None:
 @pytest.mark.parametrize("link_kind", ["plain", "tls", "queued"])
 @pytest.mark.parametrize("change", [delete_records, delete_topic, compaction, erasure, reuse])
 def test_stalled_during(work: Path, change: Callable[[ReadsCluster], None], link_kind: str, io: str) -> None:
-    settings = {**FROM_FILES, **(REUSES if change is reuse else RECLAIMS), "ottla.direct.io": str(io == "direct").lower()}
-    folder, size = "values" if change is reuse else "sealed", QUEUED_BYTES if link_kind == "queued" else 8 * MIB
+    maintenance = REUSES if change is reuse else RECLAIMS
+    settings = {**FROM_FILES, **maintenance, "ottla.direct.io": str(io == "direct").lower()}
+    folder = "values" if change is reuse else "sealed"
+    size = QUEUED_BYTES if link_kind == "queued" else 8 * MIB
     with ReadsCluster(work, settings) as site:
         site.create("events")
         site.create("other", partitions=OTHER_PARTITIONS)
