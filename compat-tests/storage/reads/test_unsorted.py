@@ -20,19 +20,20 @@ EVERYTHING = fetch_request("events", partitions=range(PARTITIONS))
 def fill(site: ReadsCluster) -> bytes:
     """Writes one batch per commit, to each partition in turn. Returns the response that has all of them."""
     site.create("events", partitions=PARTITIONS)
-    client_link = site.connect()
-    client = RawClient(client_link)
+    client = RawClient(site.connect())
     batches = [batch_of(RECORD_BYTES + number) for number in range(COUNT)]
     for batch in batches:
         for partition in range(PARTITIONS):
             produce(client, "events", batch, partition)
-
-    def read() -> bytes:
-        client_link.sendall(EVERYTHING)
-        return receive(client_link, response_size(client_link))
-
-    # Just after a write, a response may end before the newest batches. The broker sets the first 16 bytes of a batch.
-    return until("all batches", read, lambda found: all(found.count(batch[16:]) == PARTITIONS for batch in batches))
+    # Just after a write, a response may end before the newest 2 MiB of the value log.
+    site.create("later")
+    site.fill("later", 3, 900_000)
+    with site.connect() as link:
+        link.sendall(EVERYTHING)
+        response = receive(link, response_size(link))
+    # The broker sets the first 16 bytes of a batch.
+    assert all(response.count(batch[16:]) == PARTITIONS for batch in batches)
+    return response
 
 
 def read_bytes(site: ReadsCluster) -> int:
