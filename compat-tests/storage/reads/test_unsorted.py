@@ -1,6 +1,5 @@
 """Small batches that lie between those of other partitions are read once for each consumer, and arrive unchanged."""
 
-import re
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -9,6 +8,7 @@ from reads_kit import (FROM_FILES, MIB, SMALL_MEMORY, ReadsCluster, batch_of, fe
                        response_size)
 
 from harness import admin_requests
+from harness.gauges import io_of
 from harness.raw_client import RawClient
 from harness.waiting import until
 
@@ -36,25 +36,19 @@ def fill(site: ReadsCluster) -> bytes:
     return response
 
 
-def read_bytes(site: ReadsCluster) -> int:
-    found = re.search(r"rchar: (\d+)", Path(f"/proc/{site.entry.pid}/io").read_text())
-    assert found
-    return int(found[1])
-
-
 @pytest.mark.parametrize("link_kind", ["plain", "tls"])
 def test_responses_beyond_the_memory_are_read_once(work: Path, link_kind: str) -> None:
     with ReadsCluster(work, UNSORTED) as site:
         expected = fill(site)
         links = [site.connect(tls=link_kind == "tls", narrow=True) for _ in range(CONSUMERS)]
         assert CONSUMERS * len(expected) > 256 * MIB
-        before = read_bytes(site)
+        before = io_of(site.entry)["rchar"]
         for link in links:
             link.sendall(EVERYTHING)
         assert {response_size(link) for link in links} == {len(expected)}
         with ThreadPoolExecutor(4) as pool:
             assert all(pool.map(lambda link: receive(link, len(expected)) == expected, links))
-        assert read_bytes(site) - before < 1.2 * CONSUMERS * len(expected)
+        assert io_of(site.entry)["rchar"] - before < 1.2 * CONSUMERS * len(expected)
 
 
 def test_a_stalled_consumer_gets_its_batches_after_they_are_sorted(work: Path) -> None:
